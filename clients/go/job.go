@@ -1,9 +1,11 @@
 package phxqueue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -15,12 +17,14 @@ type job struct {
 	receivedAt time.Time
 	notHeld    context.Context // It ends if the worker asks for a hold after the receive.
 	reopen     func()          // Set for an isolated message, which has stopped the client's receives.
-	returned   chan struct{}   // Set when the handler starts, and closed when it ends.
+	// handling is true while the handler runs. Whoever clears it settles the message, and calls finish.
+	handling atomic.Bool
 }
 
 func (w *Worker) startJobs(deliveries []*Delivery, duration time.Duration, since time.Time, notHeld context.Context) {
 	isolation := w.queue.client.isolation
 	now := time.Now()
+	jobs := make(chan *job, len(deliveries))
 	for _, d := range deliveries {
 		d.Queue, d.Group, d.Kind = w.queue.name, w.options.Group, d.Headers[kindHeader]
 		if d.Kind != "" && d.DedupID != "" {
@@ -35,113 +39,171 @@ func (w *Worker) startJobs(deliveries []*Delivery, duration time.Duration, since
 			isolation.addBusy(1)
 		}
 		w.mu.update(func() { w.running[j] = struct{}{}; w.unsettled++ })
-		spawn(&w.jobs, j.run)
+		jobs <- j
+	}
+	close(jobs)
+	w.jobs.Add(len(deliveries))
+	go runJobs(jobs, new(atomic.Bool))
+}
+
+// runJobs runs jobs concurrently: a spare goroutine is always ready for the next one. Short handlers thereby share
+// goroutines, whose stacks would cost more than their work.
+func runJobs(jobs <-chan *job, hasSpare *atomic.Bool) {
+	hasSpare.Store(false)
+	for j := range jobs {
+		if len(jobs) > 0 && !hasSpare.Swap(true) {
+			go runJobs(jobs, hasSpare)
+		}
+		j.run()
 	}
 }
 
 func (j *job) run() {
-	w, isolation := j.worker, j.worker.queue.client.isolation
-	defer w.mu.update(func() { delete(w.running, j); w.unsettled-- })
-	defer j.awaitHandler()
+	w := j.worker
+	defer w.mu.update(func() { delete(w.running, j) })
 
 	// After a long poll, it is unknown how much of the lease is left.
 	var err error
-	if time.Now().After(j.lease.at(j.lease.duration / 2)) {
+	if time.Until(j.lease.at(j.lease.duration/2)) < 0 {
 		err = j.lease.extend(w.receiving, "")
 	}
-	defer j.lease.keep()()
+	j.lease.keep()
 	if j.isolate {
-		defer isolation.awaitTurn(w.receiving, j.reopen)()
-	} else {
-		defer isolation.addBusy(-1)
+		j.reopen = w.queue.client.isolation.awaitTurn(w.receiving, j.reopen)
 	}
 
+	j.handling.Store(true) // A stop from now on finds this job, and an earlier one is seen below.
 	aborted, lost := j.lease.state()
-	expired := time.Now().After(j.lease.at(j.lease.duration))
-	switch {
-	case aborted:
-		j.fail(context.Cause(j.ctx))
-	case err != nil || lost != nil || expired || w.receiving.Err() != nil || j.notHeld.Err() != nil:
-		if expired && err == nil {
-			w.report(newError(ErrLeaseLost, "the lease of %v ran out before the handler could start", j.lease.duration), j.Delivery)
-		}
-		_ = w.settle(j.Delivery, settleCall{verb: "release", unstarted: true}, ack{}) // Otherwise the lease expires.
-	default:
-		j.supervise()
+	expired := time.Until(j.lease.at(j.lease.duration)) < 0
+	if !aborted && !expired && cmp.Or(err, lost, w.receiving.Err(), j.notHeld.Err()) == nil {
+		j.handle()
+		return
 	}
+	if !j.handling.Swap(false) {
+		return
+	}
+	defer j.finish()
+	if aborted {
+		j.fail(context.Cause(j.ctx))
+		return
+	}
+	if expired && err == nil {
+		w.report(newError(ErrLeaseLost, "the lease of %v ran out before the handler could start", j.lease.duration), j.Delivery)
+	}
+	_ = w.settle(j.Delivery, settleCall{verb: "release", unstarted: true}, ack{}) // Otherwise the lease expires.
 }
 
 var errGoexit = errors.New("the handler has called runtime.Goexit")
 
-// supervise runs the handler in a goroutine of its own, so that the message can be settled without it.
-func (j *job) supervise() {
-	w := j.worker
+func (j *job) handle() {
+	if limit := j.worker.options.Timeout; limit > 0 {
+		defer time.AfterFunc(limit, j.onTimeout).Stop()
+	}
 	failure := errGoexit
-	j.returned = make(chan struct{})
-	go func() {
-		defer close(j.returned)
-		defer catchPanic(&failure)
-		if failure = w.router.handle(j.ctx, j.Delivery); failure != nil {
-			settlementFor(failure) // An error that is a nil pointer panics here, where that fails just the attempt.
-		}
-	}()
+	defer func() { j.onReturn(failure) }()
+	defer catchPanic(&failure)
+	if failure = j.worker.router.handle(j.ctx, j.Delivery); failure != nil {
+		settlementFor(failure) // An error that is a nil pointer panics here, where that fails just the attempt.
+	}
+}
 
-	var timeout <-chan time.Time
-	if w.options.Timeout > 0 {
-		timer := time.NewTimer(w.options.Timeout)
-		defer timer.Stop()
-		timeout = timer.C
-	}
-	select {
-	case <-j.returned:
-	case <-timeout:
-	case <-w.handling.Done():
-	}
-	switch {
-	case isClosed(j.returned):
-		a, err := j.end()
-		j.lease.stopHandler(nil)
-		if failure != nil {
-			j.fail(failure)
-		} else if err != nil {
-			j.fail(err)
-		} else {
-			j.acknowledge(a)
+func (j *job) onReturn(failure error) {
+	if !j.handling.Swap(false) {
+		if errors.As(failure, new(*PanicError)) {
+			j.worker.report(failure, j.Delivery)
 		}
-	case w.handling.Err() == nil:
-		err := newError(ErrHandlerTimeout, "the handler did not finish within %d ms", milliseconds(w.options.Timeout))
+		return
+	}
+	a, err := j.end()
+	j.lease.stopHandler(nil)
+	if err := cmp.Or(failure, err); err != nil {
+		defer j.finish()
+		j.fail(err)
+	} else {
+		j.acknowledge(a)
+	}
+}
+
+func (j *job) onTimeout() {
+	if j.handling.Swap(false) {
+		defer j.finish()
+		err := newError(ErrHandlerTimeout, "the handler did not finish within %d ms", milliseconds(j.worker.options.Timeout))
 		j.end()
 		j.lease.stopHandler(err)
 		j.fail(err)
-	default:
-		j.end()
-		j.lease.stopHandler(stoppedError())
-		waitFor(j.returned, handlerGrace)
-		if err := w.settle(j.Delivery, settleCall{verb: "release"}, ack{}); err != nil {
-			w.report(err, j.Delivery)
-		}
 	}
 }
 
-// awaitHandler waits for a handler that has outlasted its time limit. One that hangs does not hold up a stop.
-func (j *job) awaitHandler() {
-	if j.returned != nil && !isClosed(j.returned) && j.worker.handling.Err() == nil {
-		select {
-		case <-j.returned:
-		case <-j.worker.receiving.Done():
-			waitFor(j.returned, handlerGrace)
+// interruptJobs stops the running handlers, and gives their messages back.
+func (w *Worker) interruptJobs() {
+	var interrupted []*job
+	w.mu.Lock()
+	for j := range w.running {
+		if j.handling.Swap(false) {
+			j.end()
+			j.lease.stopHandler(stoppedError())
+			interrupted = append(interrupted, j)
 		}
+	}
+	w.mu.Unlock()
+	w.awaitHandlers()
+	for _, j := range interrupted {
+		go func() {
+			defer j.finish()
+			if err := w.settle(j.Delivery, settleCall{verb: "release"}, ack{}); err != nil {
+				w.report(err, j.Delivery)
+			}
+		}()
 	}
 }
 
-func (j *job) acknowledge(a ack) {
+// awaitHandlers waits for the handlers that were told to stop, unless they hang.
+func (w *Worker) awaitHandlers() {
+	ctx, cancel := context.WithTimeout(context.Background(), handlerGrace)
+	defer cancel()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.mu.await(ctx, func() bool { return len(w.running) == 0 })
+}
+
+// finish ends a job after its settlement.
+func (j *job) finish() {
 	w := j.worker
-	w.mu.update(func() { delete(w.running, j) })
-	call := settleCall{verb: "ack", detailed: a.result != "" || a.resultOmitted != "" || len(a.followUps) > 0}
-	if err := w.settle(j.Delivery, call, a); call.detailed && isRefusal(err) {
+	j.lease.stopKeeping()
+	if j.isolate {
+		j.reopen()
+	} else {
+		w.queue.client.isolation.addBusy(-1)
+	}
+	w.mu.update(func() { w.unsettled-- })
+	w.jobs.Done()
+}
+
+// acknowledge does not wait for the reply, so the next handler can start.
+func (j *job) acknowledge(a ack) {
+	a.receipt = j.receipt
+	j.worker.settler.start(a.call(), a, func(reply settled) {
+		if reply.err == nil {
+			j.finish()
+		} else {
+			go j.onAckError(a, reply.err)
+		}
+	})
+}
+
+func (a ack) call() settleCall {
+	return settleCall{verb: "ack", detailed: a.result != "" || a.resultOmitted != "" || len(a.followUps) > 0}
+}
+
+func (j *job) onAckError(a ack, err error) {
+	defer j.finish()
+	if asError(err).Retryable {
+		err = j.worker.settle(j.Delivery, a.call(), a)
+	}
+	if a.call().detailed && isRefusal(err) {
 		j.fail(err)
 	} else if err != nil {
-		w.report(err, j.Delivery)
+		j.worker.report(err, j.Delivery)
 	}
 }
 

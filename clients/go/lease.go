@@ -13,6 +13,10 @@ type lease struct {
 	duration    time.Duration
 	stopHandler context.CancelCauseFunc
 
+	timer  *time.Timer
+	cancel context.CancelFunc
+	keeper sync.WaitGroup
+
 	mu      sync.Mutex
 	since   time.Time // The lease began no earlier.
 	lost    error
@@ -65,19 +69,21 @@ func (l *lease) extend(ctx context.Context, progress string) error {
 	return reply.err
 }
 
-// keep extends the lease until stop is called. Most handlers end before it needs a goroutine.
-func (l *lease) keep() (stop func()) {
+// keep extends the lease until stopKeeping is called. Most handlers end before it needs a goroutine.
+func (l *lease) keep() {
 	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan struct{})
-	timer := time.AfterFunc(time.Until(l.at(l.duration/3)), func() {
-		defer close(done)
+	l.cancel = cancel
+	l.keeper.Add(1)
+	l.timer = time.AfterFunc(time.Until(l.at(l.duration/3)), func() {
+		defer l.keeper.Done()
 		l.extendUntilLost(ctx)
 	})
-	return func() {
-		cancel()
-		if !timer.Stop() {
-			<-done
-		}
+}
+
+func (l *lease) stopKeeping() {
+	if !l.timer.Stop() {
+		l.cancel()
+		l.keeper.Wait()
 	}
 }
 

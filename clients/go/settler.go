@@ -27,7 +27,7 @@ type settler struct {
 
 type settlement struct {
 	ack   ack
-	reply chan settled
+	reply func(settled)
 }
 
 type settled struct {
@@ -50,22 +50,27 @@ func (s *settler) close() {
 	s.tasks.Wait()
 }
 
-// do returns the answer for one receipt.
-func (s *settler) do(ctx context.Context, call settleCall, a ack) settled {
-	item := &settlement{a, make(chan settled, 1)}
+// start calls reply with the answer for one receipt. That function must not block.
+func (s *settler) start(call settleCall, a ack, reply func(settled)) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	if s.life.Err() != nil {
-		s.mu.Unlock()
-		return settled{err: stoppedError()}
+		reply(settled{err: stoppedError()})
+		return
 	}
 	items, served := s.waiting[call]
-	s.waiting[call] = append(items, item)
+	s.waiting[call] = append(items, &settlement{a, reply})
 	if !served {
 		spawn(&s.tasks, func() { s.serve(call) })
 	}
-	s.mu.Unlock()
+}
+
+// do returns the answer for one receipt.
+func (s *settler) do(ctx context.Context, call settleCall, a ack) settled {
+	replies := make(chan settled, 1)
+	s.start(call, a, func(reply settled) { replies <- reply })
 	select {
-	case reply := <-item.reply:
+	case reply := <-replies:
 		return reply
 	case <-ctx.Done():
 		return settled{err: contextError(ctx).withOutcome(true)}
@@ -120,12 +125,12 @@ func (s *settler) post(call settleCall, batch []*settlement) {
 			switch {
 			case batch[i] == nil:
 			case r.Error == nil:
-				batch[i].reply <- settled{abortRequested: r.AbortRequested, sentAt: tries.last}
+				batch[i].reply(settled{abortRequested: r.AbortRequested, sentAt: tries.last})
 			case r.Error.transient():
 				transient = r.Error
 				continue
 			default:
-				batch[i].reply <- settled{err: r.Error}
+				batch[i].reply(settled{err: r.Error})
 			}
 			batch[i] = nil
 		}
@@ -141,6 +146,6 @@ func (s *settler) post(call settleCall, batch []*settlement) {
 		return
 	}
 	for _, item := range batch {
-		item.reply <- settled{err: err}
+		item.reply(settled{err: err})
 	}
 }

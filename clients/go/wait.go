@@ -23,15 +23,6 @@ func waitFor(done <-chan struct{}, limit time.Duration) {
 	}
 }
 
-func isClosed(done <-chan struct{}) bool {
-	select {
-	case <-done:
-		return true
-	default:
-		return false
-	}
-}
-
 // backoff returns the pause after some earlier failures: about 50 ms at first, and at most 2 s.
 func backoff(failures int) time.Duration {
 	return jitter(50 * time.Millisecond << min(failures, 5))

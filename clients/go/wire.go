@@ -79,6 +79,11 @@ func readResults(count int, read func([]result) error) func([]byte) error {
 // postMessages sends messages whose numbers start at first. The producer must have no earlier request in progress.
 func (q *Queue) postMessages(ctx context.Context, tries *attempts, producer string, first int64, messages []*newMessage, read func([]result) error) error {
 	return q.transport.do(ctx, q.protobufCall("messages", tries, func(e *encoder) {
+		size := 0
+		for _, m := range messages {
+			size += m.size()
+		}
+		e.data = make([]byte, 0, size)
 		for _, m := range messages {
 			e.message(1, func() { m.encode(e) })
 		}

@@ -13,9 +13,9 @@ import (
 
 const (
 	maxLease = 12 * time.Hour
-	// After the time limit of a stop, handlers get handlerGrace to return, and all ends after releaseGrace.
+	// After the time limit of a stop, handlers get handlerGrace to return, and then the releases get releaseGrace.
 	handlerGrace = time.Second
-	releaseGrace = 4 * time.Second
+	releaseGrace = 3 * time.Second
 )
 
 // WorkOptions are the options of a worker. The zero value is valid.
@@ -139,8 +139,10 @@ func (w *Worker) run(ctx context.Context) {
 	}
 	select {
 	case <-drained:
+		w.awaitHandlers()
 	case <-w.handling.Done():
 		w.err = newError(ErrTimeout, "the worker did not finish within the time limit of its stop")
+		w.interruptJobs()
 		waitFor(drained, releaseGrace)
 	}
 	w.stopHandlers()
