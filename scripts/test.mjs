@@ -3,13 +3,14 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { installPython } from './python.mjs';
 import { readArguments } from './test/arguments.mjs';
+import { go } from './test/go.mjs';
 import { compiledPath, PARTS, partOf, ROOT, testNames, testNamesIn } from './test/parts.mjs';
 import { runnable } from './test/platforms.mjs';
 import { runFiles } from './test/pool.mjs';
 import { biome, cargo, mypy, pytest, ruff } from './test/programs.mjs';
 import { environmentsOf, installAndBuild } from './test/setup.mjs';
 
-const ALL_PARTS = [...PARTS, 'python', 'rust'];
+const ALL_PARTS = [...PARTS, 'python', 'rust', 'go'];
 const USAGE = `usage: npm test -- [--no-build] [--full] [--part ${ALL_PARTS.join('|')}]... [FILE or FOLDER in test/]...`;
 const OPTIONS = {
   full: { type: 'boolean' },
@@ -44,7 +45,7 @@ const build_s = process.uptime();
 // The linters go first, because some tests write files into the checkout.
 if (is_whole && parts.includes('quick')) results.push(...(await biome()));
 if (checks_python) results.push(...(await ruff()));
-const other_languages = Promise.all([checks_python && runPython(), parts.includes('rust') && runRust()]);
+const other_languages = Promise.all([checks_python && runPython(), parts.includes('rust') && runRust(), parts.includes('go') && runGo()]);
 for (const part of typescript_parts) await runTypeScript(part);
 if (values.full && parts.includes('long')) await runSdkOverHttp();
 await other_languages;
@@ -99,6 +100,10 @@ async function runRust() {
   for (const part of values.full ? ['quick', 'long'] : ['quick']) results.push(...(await cargo(part, process.env)));
 }
 
+async function runGo() {
+  results.push(...(await go((await environmentsOf('system')).env)));
+}
+
 function printSummary() {
   if (typescript_parts.length > 0) printTimes();
   const failures = results.flatMap((result) => result.failures);
@@ -128,6 +133,7 @@ function printLeftOut() {
   npm test -- --part system   ${namesOf('system').length} files with real processes, PostgreSQL or a browser
   npm run test:python         the linter, type check and tests of the Python client
   npm run test:rust           the Rust tests of the native log engine
+  npm run test:go             the linters and tests of the Go client
   npm run test:full           all of these, and ${namesOf('long').length} files of long tests
 `);
 }

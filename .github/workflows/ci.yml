@@ -26,6 +26,8 @@ jobs:
         with: { fetch-depth: 0, persist-credentials: false }
       - uses: actions/setup-node@v6
         with: { node-version: "${{ matrix.node }}", cache: npm }
+      - uses: actions/setup-go@v6
+        with: { go-version: "1.26", cache-dependency-path: "**/go.mod" }
       - run: .ci/run
 
   smoke:

@@ -72,12 +72,12 @@ export async function cargo(part, env) {
 }
 
 /** A linter or type checker counts as one test. */
-function checkResultOf(outcome) {
+export function checkResultOf(outcome) {
   return resultOf(outcome, Number(outcome.status === 0));
 }
 
 /** A program that exits with an error counts as a failure, even if it names no failed test. */
-function resultOf({ title, status, output }, passed, failed = 0) {
+export function resultOf({ title, status, output }, passed, failed = 0) {
   if (status === 0) return { passed, failures: [] };
   // A CI service may keep only the end of the log, so the summary repeats the end of the program's output.
   const lines = output.trim().split('\n').slice(-FAILURE_LINES_MAX);
@@ -85,7 +85,7 @@ function resultOf({ title, status, output }, passed, failed = 0) {
 }
 
 /** Runs a program. It prints the output at the end, because the TypeScript tests may be printing meanwhile. */
-async function run(title, command, args, env = process.env, cwd = ROOT) {
+export async function run(title, command, args, env = process.env, cwd = ROOT) {
   const began_ms = performance.now();
   const child = spawn(command, args, { cwd, env, stdio: ['ignore', 'pipe', 'pipe'] });
   let output = '';

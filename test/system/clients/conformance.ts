@@ -1,5 +1,6 @@
 /** Runs every conformance case against every client, and shows that the cases notice a defect in a client. */
 import test from 'ava';
+import { buildGo, HAS_GO } from '../../../harness/go.js';
 import { HAS_PYTHON, PYTHON } from '../../../harness/python.js';
 import { Driver } from './driver.js';
 import { readCases } from './runner.js';
@@ -42,6 +43,22 @@ function lazyDriver(command: readonly string[]): () => Driver {
   };
 }
 
+/** Declares the core profile for the Go client. The other drivers run while its driver compiles. */
+function testGo(): void {
+  let driver: Driver | undefined;
+  test.after.always(() => driver?.stop());
+  const declare = HAS_GO ? test : test.skip;
+  for (const each of cases.filter(({ core }) => core)) {
+    declare(`Go, ${each.title}`, async (t) => {
+      const binary = await buildGo('clients/go/internal/driver');
+      driver ??= new Driver([binary]);
+      const started = driver;
+      await suite.run(() => started, each);
+      t.is(started.stderr, '');
+    });
+  }
+}
+
 /** Declares either the cases that CI runs, or all others. */
 export function testConformance(are_quick: boolean): void {
   for (const { name, command, quick_cases } of DRIVERS) {
@@ -55,6 +72,8 @@ export function testConformance(are_quick: boolean): void {
       });
     }
   }
+
+  if (are_quick) testGo();
 
   for (const { defect, title, step } of DEFECTS.filter(({ is_quick = false }) => is_quick === are_quick)) {
     const driver = lazyDriver(python('python_broken.py', defect));
