@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { fail, flagsOf, output } from './packing.mjs';
 import { readArguments } from './release/arguments.mjs';
 import { artefactsIn, verifyChecksums } from './release/artefacts.mjs';
+import { goModuleAdvice, goModuleEdits } from './release/go_module.mjs';
 import { checkPublishers, publish } from './release/publish.mjs';
 import { versionEdits } from './release/version.mjs';
 
@@ -19,6 +20,12 @@ const stamp_file = join(folder, 'built_from');
 const edits = versionEdits(version);
 if (publishes && edits.length > 0) {
   fail(`${edits[0].path} has another version; run "npm run release -- ${version}", and commit its changes`);
+}
+const go_edits = goModuleEdits(version, destinations['go-module']);
+if (publishes && go_edits.length > 0) fail('the Go module has another path; set it without --publish, and commit it');
+for (const { path, text } of go_edits) {
+  writeFileSync(path, text);
+  console.error(`Set the Go module's path in ${path}`);
 }
 for (const { path, text } of edits) {
   writeFileSync(path, text);
@@ -34,6 +41,7 @@ const stamp = `${JSON.stringify({ commit, image, repository })}\n`;
 if (commit === null || !existsSync(stamp_file) || readFileSync(stamp_file, 'utf8') !== stamp) build();
 verifyChecksums(folder, version);
 if (publishes) publish({ version, commit, files: artefactsIn(folder, version) }, destinations);
+console.error(goModuleAdvice(version));
 console.log(folder);
 
 function build() {

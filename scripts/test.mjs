@@ -45,7 +45,11 @@ const build_s = process.uptime();
 // The linters go first, because some tests write files into the checkout.
 if (is_whole && parts.includes('quick')) results.push(...(await biome()));
 if (checks_python) results.push(...(await ruff()));
-const other_languages = Promise.all([checks_python && runPython(), parts.includes('rust') && runRust(), parts.includes('go') && runGo()]);
+const other_languages = Promise.all([
+  checks_python && runPython(),
+  parts.includes('rust') && runRust(),
+  parts.includes('go') && runGo(),
+]);
 for (const part of typescript_parts) await runTypeScript(part);
 if (values.full && parts.includes('long')) await runSdkOverHttp();
 await other_languages;

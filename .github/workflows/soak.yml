@@ -20,6 +20,8 @@ jobs:
         with: { fetch-depth: 0, persist-credentials: false }
       - uses: actions/setup-node@v6
         with: { node-version: 26, cache: npm }
+      - uses: actions/setup-go@v6
+        with: { go-version: "1.26", cache-dependency-path: "**/go.mod" }
       - name: Restore the progress on this commit
         uses: actions/cache/restore@v5
         with:

@@ -2,7 +2,7 @@
 import { parseArgs } from 'node:util';
 import { fail } from '../packing.mjs';
 
-const USAGE = `usage: npm run release -- VERSION [--image NAME] [--repository URL]
+const USAGE = `usage: npm run release -- VERSION [--image NAME] [--repository URL] [--go-module PATH]
        npm run release -- VERSION --publish --image NAME --chart URL --npm URL --python-upload URL --python-index URL
                           [--repository URL]`;
 /** Python spells a prerelease differently from npm, Cargo and Helm, so a version has no suffix. */
@@ -26,6 +26,12 @@ const DESTINATIONS = {
   'python-upload': HTTP_URL,
   'python-index': HTTP_URL,
   repository: { ...HTTP_URL, is_built_in: true, is_optional: true },
+  'go-module': {
+    pattern: /^[a-z\d][a-z\d-]*(?:\.[a-z\d-]+)+(?:\/[\w~-]+(?:\.[\w~-]+)*)+$/,
+    form: 'HOST/PATH, without a scheme or a port',
+    is_built_in: true,
+    is_optional: true,
+  },
 };
 
 /** Returns the version, and the destinations by their flags. Ends the process with a list of all that is wrong. */

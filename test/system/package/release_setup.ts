@@ -1,6 +1,6 @@
 /** A small copy of the checkout, in which the release script finds only fake builds and fake publishers. */
 import { execFileSync } from 'node:child_process';
-import { cpSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import { scratchFolder } from '../../support/folders.js';
@@ -31,6 +31,9 @@ export class FakeCheckout {
     this.registry = scratchFolder(t);
     this.#programs = scratchFolder(t);
     for (const path of COPIED) cpSync(path, join(this.root, path), { recursive: true });
+    // A public path would not fit the major version of the tests.
+    mkdirSync(join(this.root, 'clients/go'));
+    this.write('clients/go/go.mod', 'module phxqueue\n');
     this.write('scripts/prepare.mjs', '');
     this.write('scripts/pack_client.mjs', fakePack('phxqueue-client'));
     this.write('scripts/pack_prebuilt.mjs', fakePack('phxqueue'));

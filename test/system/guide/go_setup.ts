@@ -1,0 +1,29 @@
+/** Builds the examples of the Go guide outside the checkout. */
+import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import type { ExecutionContext } from 'ava';
+import { scratchFolder } from '../../support/folders.js';
+import { Run } from '../../support/processes.js';
+import { codeOf } from './snippets.js';
+
+/** The packages that the later blocks use without showing their imports. */
+const PACKAGES = ['context', 'database/sql', 'os', 'os/signal', 'syscall', 'testing', 'time'];
+
+/** Follows the page with the client of a checkout. Returns the folder of the binaries `program` and `tests`. */
+export async function buildGoGuide(t: ExecutionContext, page: string, checkout = '.'): Promise<string> {
+  const cwd = join(scratchFolder(t), 'shop');
+  mkdirSync(cwd);
+  symlinkSync(resolve(checkout), join(cwd, '../phxqueue'));
+  const [program = '', ...functions] = codeOf(page, 'go');
+  const module = /"(.+)"\n\)/.exec(program)?.[1];
+  const imports = [...PACKAGES, module, `${module}/phxqueuetest`].map((path) => `import "${path}"`);
+  writeFileSync(join(cwd, 'main.go'), program);
+  writeFileSync(join(cwd, 'main_test.go'), ['package main', ...imports, ...functions].join('\n'));
+  // Once the module is published, the test must still use the checkout.
+  const setup = codeOf(page, 'sh')
+    .join('')
+    .replace(/^go get (.+)/m, 'go mod edit -replace $1=../phxqueue/clients/go\ngo mod tidy');
+  const script = `${setup}go build -o program\ngo test -c -o tests`;
+  await new Run('sh', ['-ec', script], { cwd, env: { GOPROXY: 'off' } }).succeeded();
+  return cwd;
+}
