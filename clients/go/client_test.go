@@ -185,3 +185,21 @@ func TestSignalWaitsUntilItIsRead(t *testing.T) {
 	post(t, q, "/suspend", fmt.Sprintf(`{"receipt":%q,"name":"paid/ü","for":"signal"}`, post(t, q, "/receive", "{}")))
 	must(q.Signal(ctx, id, "paid/ü", 1, untilRead))
 }
+
+func TestResultOutlastsAnOutage(t *testing.T) {
+	ctx, q := newQueue(t)
+	id := must(q.Send(ctx, "a")).ID
+	drain[string](t, q)
+	var failed atomic.Bool
+	url := proxy(t, id, func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		if !failed.Swap(true) {
+			<-r.Context().Done()
+		}
+		forward.ServeHTTP(w, r)
+	})
+	// Meanwhile, the long poll of this worker ends without a message.
+	_, idle := newQueue(t)
+	options := phxqueue.WorkOptions{OnError: func(err error, _ *phxqueue.Delivery) { t.Error(err) }}
+	must(idle.StartWorker(ctx, options, phxqueue.Handle(func(context.Context, *text) error { return nil })))
+	is(t, connect(t, phxqueue.Config{URLs: []string{url}, Timeout: 3 * time.Second}).Queue(q.Name()).Result(ctx, id, nil), nil)
+}

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -210,4 +211,19 @@ func TestPanicAfterAnAbortIsReported(t *testing.T) {
 		panic("boom")
 	})))
 	equal(t, next(t, reports).Error(), "panic: boom")
+}
+
+func TestWorkerRunsAsManyHandlersAsItsConcurrency(t *testing.T) {
+	ctx, q := newQueue(t)
+	must(q.SendBatch(ctx, slices.Repeat([]phxqueue.Outgoing{q.Prepare("a")}, 60)...))
+	started := make(chan int, 60)
+	must(q.StartWorker(t.Context(), phxqueue.WorkOptions{Concurrency: 50}, phxqueue.Handle(func(context.Context, *text) error {
+		started <- 1
+		<-t.Context().Done()
+		return nil
+	})))
+	for range 50 {
+		next(t, started)
+	}
+	equal(t, must(q.Group("default").Info(ctx)).InFlight, 50)
 }
