@@ -44,7 +44,7 @@ const CLIENTS: readonly Client[] = [
 const DEFAULT_CLIENTS = CLIENTS.filter((client) => client.withPeer === undefined && (HAS_GO || !('go' in client)));
 const PARTS = CLIENTS.map(({ part }) => part);
 
-/** A checkout, and the URL of its cluster. */
+/** A checkout, and the URLs of its cluster, joined by commas. */
 interface Build {
   readonly checkout: string;
   readonly url: string;
@@ -146,7 +146,9 @@ await runSubject(
     for (const engine of options.engines) {
       const run = async ([checkout, ...rest]: string[], builds: Build[]): Promise<void> => {
         if (checkout !== undefined)
-          return withServeCluster({ checkout, engine }, ({ url }) => run(rest, [...builds, { checkout, url }]));
+          return withServeCluster({ checkout, engine }, ({ urls }) =>
+            run(rest, [...builds, { checkout, url: urls.join() }]),
+          );
         await withContestants(clients, builds, async (contestants) => {
           for (const each of options.numbers('concurrency'))
             rows.push(...(await measure(options, engine, contestants, each)));

@@ -59,7 +59,7 @@ def with_threads():
             arrivals[body].get()
             cycles[body] += 1
 
-    with phxqueue.connect(url) as client, ThreadPoolExecutor(concurrency) as threads:
+    with phxqueue.connect(url.split(",")) as client, ThreadPoolExecutor(concurrency) as threads:
         queue = client.create_queue(name)
         worker = queue.work(lambda message: arrivals[message.body].put(None), concurrency=concurrency)
         callers = threads.map(call, bodies)
@@ -83,7 +83,7 @@ async def with_asyncio():
     async def handle(message):
         arrivals[message.body].set_result(None)
 
-    async with phxqueue.connect_async(url) as client:
+    async with phxqueue.connect_async(url.split(",")) as client:
         queue = await client.create_queue(name)
         worker = queue.work(handle, concurrency=concurrency)
         await asyncio.gather(asyncio.to_thread(measure), *map(call, bodies))

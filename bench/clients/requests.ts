@@ -4,7 +4,7 @@ import { printRound } from './round.js';
 
 const [api, url = '', ...numbers] = process.argv.slice(2);
 const [concurrency = 0, size = 0, warm_up_s = 0, seconds = 0] = numbers.map(Number);
-const pool = new Pool(url, { connections: concurrency });
+const pool = new Pool(url.split(',')[0] ?? '', { connections: concurrency });
 const name = `cycle-${process.pid}`;
 const body = 'x'.repeat(size);
 
