@@ -16,7 +16,10 @@ function mixed(hex: string, value: number): string {
   return ((Number.parseInt(hex, 16) ^ value) >>> 0).toString(16).padStart(8, '0');
 }
 
-/** The producer id of a sender. It changes whenever the process may have been restored. */
+/**
+ * The producer id of a sender. It changes whenever the process may have been restored: if the wall clock and the monotonic
+ * clock have moved apart since the last send, or if that send is old. `RestoreWatch` has both limits.
+ */
 export class ProducerId {
   readonly #restores = new RestoreWatch();
   #id = '';

@@ -150,7 +150,7 @@ export function asMistake<Thrown>(error: Thrown): Thrown {
   return error;
 }
 
-/** Calls a function that checks the arguments of a step, and marks its error as a mistake. */
+/** Calls a function that checks the arguments of a step, and marks its error as one that every retry would repeat. */
 export function checkingArguments<Value>(check: () => Value): Value {
   try {
     return check();
