@@ -94,7 +94,7 @@ func (c *Client) Queue(name string) *Queue {
 	q := c.queues[name]
 	if q == nil {
 		q = &Queue{resource: resource{transport: c.transport, path: "/v1"}.child("queue", name), client: c, name: name}
-		q.sender = newSender(q)
+		q.sender = &sender{queue: q}
 		c.queues[name] = q
 	}
 	return q

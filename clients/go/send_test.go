@@ -165,3 +165,26 @@ func TestSendsFindTheLeaderOrStopSearching(t *testing.T) {
 		equal(t, got, want)
 	}
 }
+
+func TestCopiesOfASnapshotEachStoreTheirMessage(t *testing.T) {
+	for name, c := range map[string]struct {
+		wall, monotonic time.Duration
+		stored          int
+	}{
+		"the wall clock has jumped": {time.Minute, 0, 2},
+		"both clocks have advanced": {time.Hour, time.Hour, 2},
+		"a pause keeps the id":      {time.Minute, time.Minute, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx, q := newQueue(t)
+			must(q.Send(ctx, "before"))
+			ids := map[string]bool{}
+			for range 2 {
+				restored := via(t, q, server.URL)
+				restored.RestoreFrom(q, c.wall, c.monotonic)
+				ids[must(restored.Send(ctx, "after")).ID] = true
+			}
+			equal(t, len(ids), c.stored)
+		})
+	}
+}

@@ -2,7 +2,6 @@ package phxqueue
 
 import (
 	"context"
-	"crypto/rand"
 	"sync/atomic"
 	"time"
 )
@@ -14,8 +13,7 @@ const maxSendBytes = 1000 << 10
 // makes the requests as large as the load.
 type sender struct {
 	queue    *Queue
-	producer string
-	sequence int64 // The next number. Only the goroutine of run uses it.
+	producer producer // Only the goroutine of run uses it.
 
 	mu      monitor
 	waiting []*sendPart
@@ -42,8 +40,6 @@ const (
 	partWithdrawn
 )
 
-func newSender(q *Queue) *sender { return &sender{queue: q, producer: rand.Text(), sequence: 1} }
-
 // add queues messages once the buffer has room. The caller has called beginSend.
 func (s *sender) add(ctx context.Context, messages []*newMessage) *sendPart {
 	p := &sendPart{ctx: ctx, messages: messages, addedAt: time.Now(), results: make([]BatchResult, len(messages)), done: make(chan struct{})}
@@ -65,6 +61,7 @@ func (s *sender) add(ctx context.Context, messages []*newMessage) *sendPart {
 
 func (s *sender) run() {
 	for parts := s.take(); len(parts) > 0; parts = s.take() {
+		s.producer.beginRequest()
 		var started []*sendPart
 		for _, p := range parts {
 			if p.ctx.Err() != nil || !p.state.CompareAndSwap(partWaiting, partStarted) {
@@ -72,8 +69,7 @@ func (s *sender) run() {
 			} else if time.Since(p.addedAt) > s.queue.client.config.Timeout {
 				p.fail(newError(ErrTimeout, "the message has waited too long behind earlier sends, and was not sent"))
 			} else {
-				p.sequence = s.sequence
-				s.sequence += int64(len(p.messages))
+				p.sequence = s.producer.reserve(len(p.messages))
 				started = append(started, p)
 			}
 		}
@@ -127,7 +123,7 @@ func (s *sender) post(parts []*sendPart, tries *attempts) {
 	for _, p := range parts {
 		messages = append(messages, p.messages...)
 	}
-	err := s.queue.postMessages(context.Background(), tries, s.producer, parts[0].sequence, messages, func(results []result) error {
+	err := s.queue.postMessages(context.Background(), tries, s.producer.id, parts[0].sequence, messages, func(results []result) error {
 		var transient error
 		unknown := tries.unknown
 		for _, p := range parts {
