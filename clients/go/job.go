@@ -227,7 +227,11 @@ func (j *job) fail(failure error) {
 		defer w.holds.shut()()
 	}
 	err := w.settle(j.Delivery, call, ack{})
-	if call.hold != "" && hasCode(err, ErrUpgradeRequired) {
+	// A node from before holds existed refuses the field as unknown.
+	if call.hold != "" && hasCode(err, ErrUpgradeRequired, ErrInvalidArgument, "invalid_request") {
+		w.holdWarning.Do(func() {
+			w.queue.client.config.Logger.Warn("phxqueue postpones messages without their hold", "queue", w.queue.name, "error", err)
+		})
 		call.hold = ""
 		err = w.settle(j.Delivery, call, ack{})
 	}

@@ -48,6 +48,8 @@ type Worker struct {
 	settler *settler
 	holds   gate // It is shut while a hold is unconfirmed.
 
+	holdWarning sync.Once
+
 	values        context.Context // The parent of the handlers' contexts, which never ends.
 	receiving     context.Context
 	stopReceiving context.CancelFunc
