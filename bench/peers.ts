@@ -18,6 +18,7 @@ import { withRabbitMq } from './peers/rabbitmq.js';
 import { slowDiskRows } from './peers/slow_disk.js';
 import { withApplication, withFailedNode } from './peers/variants.js';
 import {
+  byServers,
   measureRound,
   SINGLE_SENDS,
   SLOW_DISK_WORKLOADS,
@@ -132,17 +133,16 @@ async function compareAll(
 }
 
 /** Compares this checkout with the peers, with the checkouts of `--checkout`, or with both. */
-async function systemRows(workloads: readonly Workload[], run: Run): Promise<Row[]> {
+function systemRows(workloads: readonly Workload[], run: Run): Promise<Row[]> {
   const { options, engine } = run;
   const folders = options.text('checkout')?.split(',') ?? [];
-  const rows = await withPeers(folders.length === 0 || options.flag('peers') ? PEERS : [], (peers) =>
+  return withPeers(folders.length === 0 || options.flag('peers') ? PEERS : [], (peers) =>
     withCheckouts([OWN_CHECKOUT, ...folders], engine, (checkouts) =>
       compareAll([...checkouts, ...peers], workloads, run, (labels, own, others) =>
         compareCheckouts(labels, own, others.slice(0, folders.length), others.slice(folders.length)),
       ),
     ),
   );
-  return [...rows, ...memoryRows(rows)];
 }
 
 /** Compares the whole cycle on the variants that `--only` selects with that on a plain cluster. */
@@ -224,7 +224,9 @@ await runSubject(
     const rows: Row[] = [];
     for (const engine of options.engines) {
       const run = { options, engine };
-      if (workloads.length > 0) rows.push(...(await systemRows(workloads, run)));
+      const compared: Row[] = [];
+      for (const list of byServers(workloads)) compared.push(...(await systemRows(list, run)));
+      rows.push(...compared, ...memoryRows(compared));
       if (options.runs('slow-disk')) rows.push(...(await slowDiskRows(options, engine)));
       if (VARIANTS.some(({ part }) => options.runs(part))) rows.push(...(await variantRows(run)));
       if (options.runs('cold')) rows.push(...(await withPhxQueue(engine, (own) => coldRows(own, run))));

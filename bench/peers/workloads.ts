@@ -31,11 +31,13 @@ export interface Workload {
   readonly warm_up_ms?: number;
   /** The number of unmeasured rounds, if it must not follow from the concurrency. */
   readonly warm_ups?: number;
+  /** Whether it leaves the servers with far more memory, for minutes. */
+  readonly fills_caches?: boolean;
 }
 
 const CYCLE = { concurrency: 1_000, consumed: true } as const;
 /** At 30 MB/s and with `--seconds 1.5`, such a round fills the default history of 256 MiB. */
-const LONG_CYCLE = { consumed: true, length: 5, warm_ups: 1 } as const;
+const LONG_CYCLE = { consumed: true, length: 5, warm_ups: 1, fills_caches: true } as const;
 const DRAIN = { payload_bytes: 100, concurrency: 1, consumed: true, drains: true } as const;
 const OPEN_LOOP = { payload_bytes: 100, concurrency: 0, consumed: true } as const;
 
@@ -65,6 +67,12 @@ export const WORKLOADS: readonly Workload[] = [
   // At a low rate a round warms up nothing, and the other workloads run the same code.
   { part: 'rare', name: 'send to handler at 10/s', rate_per_s: 10, length: 2, warm_ups: 0, ...OPEN_LOOP },
 ];
+
+/** Splits workloads into the lists that share servers, so that large bodies do not distort the figures of small ones. */
+export function byServers(workloads: readonly Workload[]): Workload[][] {
+  const large = workloads.filter(({ fills_caches }) => fills_caches);
+  return [workloads.filter((each) => !large.includes(each)), large].filter((list) => list.length > 0);
+}
 
 /** The workloads for a disk with slow syncs. They run only if `--only` names them. */
 export const SLOW_DISK_WORKLOADS: readonly Workload[] = [

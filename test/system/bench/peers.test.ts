@@ -2,6 +2,7 @@
 import test from 'ava';
 import { NO_COST, NO_LATENCIES } from '../../../bench/common/row.js';
 import { compareCheckouts, compareRounds, compareVariants, type Rounds } from '../../../bench/peers/comparison.js';
+import { byServers, WORKLOADS } from '../../../bench/peers/workloads.js';
 import { like } from '../../support/like.js';
 
 const LABELS = { subject: 'peers', engine: 'native', case: 'cycle', payload_bytes: 100 } as const;
@@ -50,4 +51,11 @@ test('relates each variant to the base, in rows that name no system', (t) => {
       ['cycle, plain', undefined, undefined],
     ],
   );
+});
+
+test('large bodies do not share servers with the workload whose memory is compared', (t) => {
+  const partsOf = (...parts: string[]) =>
+    byServers(WORKLOADS.filter(({ part }) => parts.includes(part))).map((list) => list.map(({ part }) => part));
+  t.deepEqual(partsOf('cycle', '64k', 'single'), [['cycle', 'single'], ['64k']]);
+  t.deepEqual(partsOf('512k'), [['512k']]);
 });
