@@ -68,7 +68,7 @@ export async function startNodeStore(options: NodeStoreOptions): Promise<NodeSto
   assert(self !== undefined, 'a node must be on its member list');
   if (settings.engine === 'auto' && !nativeAvailable().available) {
     logger.info(
-      'using the portable log engine, which is slower, because the native addon is not built for this system',
+      'using the TypeScript log engine, which is slower, because the native addon is not built for this system',
     );
   }
   const { store_id } = replicaSetOf(record.list);
