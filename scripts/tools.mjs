@@ -1,4 +1,4 @@
-// Installs the toolchains and runtimes that only releases and the long tests need, each once, into target/tools.
+// Installs the toolchains and runtimes that releases, the site and the long tests need, each once, into target/tools.
 // `node scripts/tools.mjs NAME` prints the tool's folder, or nothing if its installer is not on the PATH.
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -52,6 +52,7 @@ const TOOLS = {
   node_windows: conda('--platform=win-64', 'nodejs=22'),
   bun: npm('@oven/bun-linux-x64@1.5.0'),
   deno: npm('@deno/linux-x64-glibc@2.9.6'),
+  site: npm('vitepress@1.6.4', 'github-slugger@2.0.0'),
   linters: npm('publint@0.3.25', '@arethetypeswrong/cli@0.18.5'),
   orms: npm(
     ...['prisma', '@prisma/client', '@prisma/adapter-pg'].map((name) => `${name}@7.10.0`),
