@@ -5,6 +5,7 @@ import type { Report } from '../common/report.js';
 import { metricOf, type Row } from '../common/row.js';
 import { bareFor, GOALS, type Goal, type GoalResult, goalResults } from '../common/targets.js';
 import { IDLE_CASE } from '../peers/idle.js';
+import { toChinese } from './chinese.js';
 import { type Comparison, comparisonsOf, leaderOf } from './comparisons.js';
 
 /** The paragraphs of a page's generated sections, by the name in each section's first marker. */
@@ -14,8 +15,11 @@ const END = '<!-- end of what it writes -->';
 /** The comparisons that the README always shows. */
 const HEADLINES = [
   'whole cycle',
+  'whole cycle, 64 KiB',
+  'whole cycle, 512 KiB',
   'one send at a time',
   'send to handler at 500/s, p99',
+  'send to handler at 500/s, syncs of 2 ms, p99',
   'memory of the largest node, whole cycle',
 ];
 const APPLICATION = 'whole cycle, application';
@@ -55,6 +59,7 @@ export function pagesOf(report: Report): Record<string, Sections> {
   const { rows } = report;
   return {
     'README.md': { headlines: headlinesOf(report) },
+    'README.zh-CN.md': { headlines: headlinesOf(report).map(toChinese) },
     'docs/performance.md': {
       peers: peersOf(report),
       conditions: [caseTable(['Workload', 'Rate'], CONDITIONS, rows, (row) => [relativeRate(row)])],

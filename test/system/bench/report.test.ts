@@ -46,6 +46,17 @@ test("the README gets its headlines, an application's cycle and a row that a pee
   t.true(written(README).includes(lines.join('\n')));
 });
 
+test('both READMEs show large bodies and a slow disk, whoever wins them', (t) => {
+  const slow = 'send to handler at 500/s, syncs of 2 ms';
+  const rows = Object.entries({ PhxQueue: 2, Other: 1 }).flatMap(([system, value]) => [
+    row('peers', 'whole cycle, 512 KiB', value, { system }),
+    row('peers', slow, 500, { system, concurrency: 0, p50_ms: value, p99_ms: value }),
+  ]);
+  const [english, chinese] = [README, 'README.zh-CN.md'].map((path) => written(path, [...ROWS, ...rows]));
+  t.true(english?.includes(`| whole cycle, 512 KiB | **2/s** | 1/s |\n| ${slow}, p99 | 2.0 ms | **1.0 ms** |`));
+  t.true(chinese?.includes('| 完整周期，512 KiB | **2/s** | 1/s |'));
+});
+
 test('the page of performance gets every comparison, a chart and the CPU times', (t) => {
   const page = written(PERFORMANCE);
   t.true(page.includes('| whole cycle | **9,000/s** | 3,000/s |\n| won | **20/s** | 10/s |'));

@@ -1,0 +1,26 @@
+/** Translates the generated part of the README for README.zh-CN.md. */
+
+const PHRASES: readonly [english: RegExp, chinese: string][] = [
+  [
+    /All nodes and the client shared (\d+) cores \((.*)\) and one disk\./g,
+    '所有节点和客户端共用 $1 个核（$2）和一块磁盘。',
+  ],
+  [/Workload/g, '负载'],
+  [/whole cycle/g, '完整周期'],
+  [/an application's cycle/g, '应用周期'],
+  [/a plain cluster/g, '普通集群'],
+  [/not run/g, '未测'],
+  [/one send at a time/g, '逐条发送'],
+  [/one slot drains a backlog/g, '单个处理函数消费积压'],
+  [/one slot with a prefetch of (\d+)/g, '单个处理函数，预取 $1 条'],
+  [/send to handler at (\d+)\/s/g, '从发送到处理，$1/s'],
+  [/syncs of/g, '刷盘耗时'],
+  [/memory of the largest node/g, '单节点最大内存'],
+  [/keys/g, '个键'],
+  [/, /g, '，'],
+];
+
+/** Replaces the English phrases of a table or a sentence, and keeps its figures. */
+export function toChinese(text: string): string {
+  return PHRASES.reduce((translated, [english, chinese]) => translated.replace(english, chinese), text);
+}
