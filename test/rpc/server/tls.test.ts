@@ -45,8 +45,13 @@ async function serve(t: ExecutionContext, options: Partial<RpcServerOptions>) {
   return { server, port: server.port, called, lines };
 }
 
-function caller(t: ExecutionContext, port: number, tls?: TlsSettings) {
-  const client = new RpcClient({ connect_timeout_ms: TEST_TIMEOUT_MS, socket_timeout_ms: TEST_TIMEOUT_MS, tls });
+function caller(t: ExecutionContext, port: number, tls?: TlsSettings, connections_max?: number) {
+  const client = new RpcClient({
+    connect_timeout_ms: TEST_TIMEOUT_MS,
+    socket_timeout_ms: TEST_TIMEOUT_MS,
+    tls,
+    connections_max,
+  });
   t.teardown(() => client.close());
   return (method: string, body: Uint8Array = BODY) => client.call({ ip: HOST, port }, 'store', method, body);
 }
@@ -64,6 +69,21 @@ test("only a node's or gateway's certificate may call the catalog, lease, key an
   for (const call of [caller(t, port, node), caller(t, port, gateway)]) {
     for (const method of PRIVILEGED) t.is((await call(method)).result, RetCode.OK);
   }
+});
+
+test('a refused call does not cost the server another handshake', async (t) => {
+  const { node, client: tls } = await makeCertificates(scratchFolder(t));
+  const connections = new Set<unknown>();
+  const Add: RpcMethod = async (_body, connection) => {
+    connections.add(connection);
+    return { result: RetCode.OK, body: [] };
+  };
+  const { port } = await serve(t, { tls: node, methods: { Add, Backup: Add } });
+  const call = caller(t, port, tls, 1);
+  await call('Add');
+  await t.throwsAsync(call('Backup'), { message: /was refused/ });
+  await call('Add');
+  t.is(connections.size, 1);
 });
 
 test('a caller in plain text or with a foreign certificate learns why it is refused', async (t) => {

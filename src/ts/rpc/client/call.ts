@@ -79,6 +79,8 @@ export class RpcCall implements Dispatcher.DispatchHandler {
     this.#settings.liveness.replies += 1;
     if (status < 200 || this.#settled) return;
     if (status === 403 && headers[REFUSAL_HEADER] !== undefined) {
+      // The reply is complete. Hanging up would make undici open another connection at once.
+      if (headers['content-length'] === '0') this.#controller = null;
       this.#fail('RPC_CONNECT', `was refused: ${headers[REFUSAL_HEADER]}`);
       return;
     }
