@@ -2,6 +2,7 @@
 import { outbox } from '../../../../src/ts/postgres.js';
 import { startRelay, untilRelayed } from '../../../postgres/fixture.js';
 import { all, readyBodies } from '../../../sdk/client/fixture.js';
+import { like } from '../../../support/like.js';
 import { DRIVERS, goTest, PATIENT } from '../fixture.js';
 
 const HOUR_MS = 3_600_000;
@@ -69,7 +70,8 @@ for (const driver of DRIVERS) {
     await untilRelayed(pool);
     const stored = [...(await all(other.peek())), ...(await all(other.peek({ state: 'delayed' })))];
     const text = (body: string) => ({ bytes: Buffer.from(JSON.stringify(body)) });
-    t.like(
+    like(
+      t,
       ids.map((id) => stored.find(({ headers }) => headers['outbox-id'] === id)),
       [
         { key: 'k', tenant: 'acme', priority: 0, headers: { a: '"ü"' }, ...text('größe') },
@@ -79,7 +81,7 @@ for (const driver of DRIVERS) {
         { kind: 'größe', ...text('kind') },
       ],
     );
-    t.like((await other.info()).groups, [{ ready: 5, delayed: 3 }]);
+    like(t, (await other.info()).groups, [{ ready: 5, delayed: 3 }]);
   });
 }
 
