@@ -46,7 +46,7 @@ test("the README gets its headlines, an application's cycle and a row that a pee
   t.true(written(README).includes(lines.join('\n')));
 });
 
-test('both READMEs show large bodies and a slow disk, whoever wins them', (t) => {
+test('both READMEs show large bodies and a slow disk, whichever queue wins them', (t) => {
   const slow = 'send to handler at 500/s, syncs of 2 ms';
   const rows = Object.entries({ PhxQueue: 2, Other: 1 }).flatMap(([system, value]) => [
     row('peers', 'whole cycle, 512 KiB', value, { system }),

@@ -4,8 +4,7 @@ import { checkServerIdentity, connect as connectTls, type PeerCertificate, TLSSo
 import { errorMessage } from '../../errors.js';
 import { formatAddress, isSocketPath, socketOptions } from './address.js';
 import { Credentials, roleOf, unitOf } from './credentials.js';
-import type { TlsSettings } from './tls_settings.js';
-import { ALPN_NAMES, type Protocol } from './tls_settings.js';
+import { ALPN_NAMES, type Protocol, type TlsSettings } from './tls_settings.js';
 
 /** The code of the error that a reply in plain text causes. */
 const NOT_TLS = 'ERR_SSL_WRONG_VERSION_NUMBER';

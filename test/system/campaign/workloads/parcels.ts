@@ -43,7 +43,7 @@ export async function parcels(context: Context): Promise<Workload> {
   };
 }
 
-/** Some callers give up while their send waits or is on its way, and some first attempts fail. */
+/** Some callers give up while their send waits or is in flight, and some first attempts fail. */
 function plan(token: string, random: Random): object {
   return {
     token,
