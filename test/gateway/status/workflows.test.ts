@@ -3,6 +3,7 @@ import { mock } from 'node:test';
 import test from 'ava';
 import { LONG_TASKS } from '../../../src/ts/common/throttling/turn_budget.js';
 import { PhxError } from '../../../src/ts/errors.js';
+import type { QueueTarget } from '../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import { RpcServer } from '../../../src/ts/rpc/server/server.js';
@@ -35,16 +36,17 @@ test.serial('a gateway repeats a direct call whose handler was interrupted becau
   const queue = await newQueue(api);
   const [id] = await queue.send('a');
   t.teardown(() => mock.restoreAll());
-  mock.method(QueueContext.prototype, 'partition').mock.mockImplementationOnce(() => {
-    throw new PhxError('CLOSED', 'the queue client is closed');
-  });
   const answers = mock.method(RpcServer.prototype, 'endDirect');
+  const listingCodes = () =>
+    answers.mock.calls.filter((call) => call.arguments[0] === 'ListChildren').map((call) => call.arguments[2]);
+  const { partition } = QueueContext.prototype;
+  // The store's background work also looks partitions up, and could use up a single failure.
+  mock.method(QueueContext.prototype, 'partition', function (this: QueueContext, target: QueueTarget) {
+    if (listingCodes().length === 0) throw new PhxError('CLOSED', 'the queue client is closed');
+    return partition.call(this, target);
+  });
   like(t, await queue.call('GET', `messages/${id}/children`), { status: 200 });
-  const listings = answers.mock.calls.filter((call) => call.arguments[0] === 'ListChildren');
-  t.deepEqual(
-    listings.map((call) => call.arguments[2]),
-    [RetCode.QUEUE, RetCode.OK],
-  );
+  t.deepEqual(listingCodes(), [RetCode.QUEUE, RetCode.OK]);
 });
 
 test('a workflow records a step, waits for a signal and joins its children', async (t) => {
