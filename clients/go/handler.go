@@ -7,17 +7,10 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 )
 
-const (
-	// A message of an unknown kind is postponed by about unknownKindDelay, until unknownKindGrace has passed.
-	unknownKindDelay = 5 * time.Second
-	unknownKindGrace = 15 * time.Minute
-	maxUnknownKinds  = 1000
-	maxReasonBytes   = 8 << 10
-)
+const maxReasonBytes = 8 << 10
 
 // Handler is a function with the messages that it takes. [Handle] and [Kind.HandledBy] make one.
 //
@@ -134,16 +127,14 @@ func settlementFor(err error) settleCall {
 type router struct {
 	handlers map[string]HandlerFunc
 	report   func(error, *Delivery)
-
-	mu           sync.Mutex
-	unknownSince map[string]time.Time
+	unknown  unknownKinds
 }
 
 func newRouter(handlers []Handler, middleware []Middleware, report func(error, *Delivery)) (*router, error) {
 	if len(handlers) == 0 {
 		return nil, invalid("a worker needs a handler")
 	}
-	r := &router{handlers: map[string]HandlerFunc{}, report: report, unknownSince: map[string]time.Time{}}
+	r := &router{handlers: map[string]HandlerFunc{}, report: report, unknown: unknownKinds{seen: map[string]sightings{}}}
 	for _, h := range handlers {
 		switch {
 		case h.err != nil:
@@ -179,18 +170,12 @@ func (r *router) handle(ctx context.Context, d *Delivery) error {
 
 // handleUnknown leaves a message to newer workers for a while, as during a deployment.
 func (r *router) handleUnknown(d *Delivery) error {
-	r.mu.Lock()
-	since, seen := r.unknownSince[d.Kind]
-	if !seen && len(r.unknownSince) < maxUnknownKinds {
-		since = time.Now()
-		r.unknownSince[d.Kind] = since
-	}
-	r.mu.Unlock()
 	err := newError(ErrUnknownKind, "the worker has no handler for the kind %q", d.Kind)
-	if time.Since(since) > unknownKindGrace {
+	age, isNew := r.unknown.note(d.Kind, time.Now())
+	if age > unknownKindGrace {
 		return err
 	}
-	if !seen {
+	if isNew {
 		r.report(err, d)
 	}
 	return Postpone(jitter(unknownKindDelay))
