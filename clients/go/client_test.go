@@ -38,11 +38,7 @@ func TestNoGoroutineOutlivesClose(t *testing.T) {
 				return nil
 			})))
 		})
-		gone := func() bool {
-			var profile strings.Builder
-			pprof.Lookup("goroutine").WriteTo(&profile, 1)
-			return !strings.Contains(profile.String(), q.Name())
-		}
+		gone := func() bool { return !hasGoroutines(q.Name()) }
 		is(t, next(t, started), nil)
 		equal(t, gone(), false)
 		if graceful {
@@ -55,6 +51,43 @@ func TestNoGoroutineOutlivesClose(t *testing.T) {
 		is(t, errorOf(q.Send(ctx, "b")), phxqueue.ErrClosed)
 		is(t, errorOf(q.Info(ctx)), phxqueue.ErrClosed)
 	}
+}
+
+func TestCloseEndsAHandshakeWithASilentNode(t *testing.T) {
+	greeted := make(chan int, 1)
+	var silent atomic.Bool
+	node := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Connection", "close")
+		io.WriteString(w, "{}")
+	}))
+	node.Config.ErrorLog = log.New(io.Discard, "", 0)
+	node.TLS = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		if silent.Load() {
+			greeted <- 1
+			<-t.Context().Done()
+		}
+		return nil, nil
+	}}
+	node.StartTLS()
+	t.Cleanup(node.Close)
+	trusted := node.Client().Transport.(*http.Transport).TLSClientConfig
+	client := connect(t, phxqueue.Config{URLs: []string{node.URL}, TLS: trusted, Timeout: time.Hour})
+	silent.Store(true)
+	failed := make(chan error, 1)
+	pprof.Do(t.Context(), pprof.Labels("owner", t.Name()), func(ctx context.Context) {
+		go func() { failed <- errorOf(client.Queue("q").Info(ctx)) }()
+	})
+	next(t, greeted)
+	is(t, client.Close(t.Context()), nil)
+	is(t, next(t, failed), phxqueue.ErrClosed)
+	eventually(t, func() bool { return !hasGoroutines(t.Name()) })
+}
+
+// hasGoroutines reports whether a goroutine has the label "owner" with this value.
+func hasGoroutines(owner string) bool {
+	var profile strings.Builder
+	pprof.Lookup("goroutine").WriteTo(&profile, 1)
+	return strings.Contains(profile.String(), fmt.Sprintf(`"owner":%q`, owner))
 }
 
 func TestUnknownOutcomeOutlastsARefusal(t *testing.T) {

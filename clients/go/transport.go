@@ -15,6 +15,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -34,6 +35,7 @@ type transport struct {
 	http   *http.Transport // Unlike an http.Client, it follows no redirect.
 	life   context.Context
 	end    context.CancelFunc
+	trips  sync.RWMutex // Each round trip holds it for reading.
 }
 
 type node struct {
@@ -92,7 +94,20 @@ func newTransport(config Config) (*transport, error) {
 
 func (t *transport) close() {
 	t.end()
+	// A dial outlives its request, and CloseIdleConnections ends it only if no request waits for it any more.
+	t.trips.Lock()
+	defer t.trips.Unlock()
 	t.http.CloseIdleConnections()
+}
+
+// roundTrip starts no dial after close. The request's context must end with the transport's life.
+func (t *transport) roundTrip(request *http.Request) (*http.Response, error) {
+	t.trips.RLock()
+	defer t.trips.RUnlock()
+	if err := t.life.Err(); err != nil {
+		return nil, err
+	}
+	return t.http.RoundTrip(request)
 }
 
 // jsonCall describes a request in JSON. Both request and reply may be nil.
@@ -178,7 +193,7 @@ func (t *transport) attempt(ctx context.Context, c call, index int, changeID str
 		return err
 	}
 	var data bytes.Buffer
-	response, err := t.http.RoundTrip(request)
+	response, err := t.roundTrip(request)
 	if err == nil {
 		defer response.Body.Close()
 		data.Grow(int(min(response.ContentLength, maxReplyBytes)) + bytes.MinRead)
