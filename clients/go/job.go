@@ -15,7 +15,7 @@ type job struct {
 	worker     *Worker
 	ctx        context.Context // The handler's context.
 	receivedAt time.Time
-	notHeld    context.Context // It ends if the worker asks for a hold after the receive.
+	notHeld    context.Context // It ends if a hold is confirmed after the receive.
 	reopen     func()          // Set for an isolated message, which has stopped the client's receives.
 	// handling is true while the handler runs. Whoever clears it settles the message, and calls finish.
 	handling atomic.Bool
@@ -60,7 +60,7 @@ func runJobs(jobs <-chan *job, hasSpare *atomic.Bool) {
 
 func (j *job) run() {
 	w := j.worker
-	defer w.mu.update(func() { delete(w.running, j) })
+	defer j.freeSlot()
 
 	// After a long poll, it is unknown how much of the lease is left.
 	var err error
@@ -75,7 +75,9 @@ func (j *job) run() {
 	j.handling.Store(true) // A stop from now on finds this job, and an earlier one is seen below.
 	aborted, lost := j.lease.state()
 	expired := time.Until(j.lease.at(j.lease.duration)) < 0
-	if !aborted && !expired && cmp.Or(err, lost, w.receiving.Err(), j.notHeld.Err()) == nil {
+	// A confirmation ends notHeld before it ends the cover, so one of the two shows the hold.
+	held := w.holds.cover(j.Delivery) || j.notHeld.Err() != nil
+	if !aborted && !expired && !held && cmp.Or(err, lost, w.receiving.Err()) == nil {
 		j.handle()
 		return
 	}
@@ -83,6 +85,7 @@ func (j *job) run() {
 		return
 	}
 	defer j.finish()
+	j.freeSlot()
 	if aborted {
 		j.fail(context.Cause(j.ctx))
 		return
@@ -90,7 +93,14 @@ func (j *job) run() {
 	if expired && err == nil {
 		w.report(newError(ErrLeaseLost, "the lease of %v ran out before the handler could start", j.lease.duration), j.Delivery)
 	}
+	w.holds.await(w.receiving, j.Delivery)
 	_ = w.settle(j.Delivery, settleCall{verb: "release", unstarted: true}, ack{}) // Otherwise the lease expires.
+}
+
+// freeSlot lets another handler start, so that a partition which cannot settle this message stops no other one.
+func (j *job) freeSlot() {
+	w := j.worker
+	w.mu.update(func() { delete(w.running, j) })
 }
 
 var errGoexit = errors.New("the handler has called runtime.Goexit")
@@ -116,12 +126,18 @@ func (j *job) onReturn(failure error) {
 	}
 	a, err := j.end()
 	j.lease.stopHandler(nil)
-	if err := cmp.Or(failure, err); err != nil {
-		defer j.finish()
-		j.fail(err)
-	} else {
+	if failure = cmp.Or(failure, err); failure == nil {
 		j.acknowledge(a)
+		return
 	}
+	defer j.finish()
+	if hold := settlementFor(failure).hold; hold == "tenant" && j.Tenant == "" {
+		failure = invalid("HoldTenant needs a message with a tenant")
+	} else if hold != "" {
+		defer j.worker.holds.begin(hold, j.Delivery)()
+	}
+	j.freeSlot()
+	j.fail(failure)
 }
 
 func (j *job) onTimeout() {
@@ -216,15 +232,9 @@ func (j *job) fail(failure error) {
 	if call.verb == "nack" && !aborted && lost == nil || errors.As(failure, new(*PanicError)) {
 		w.report(failure, j.Delivery)
 	}
-	switch {
-	case lost != nil:
+	if lost != nil {
 		w.report(lost, j.Delivery)
 		return
-	case call.hold == "tenant" && j.Tenant == "":
-		j.fail(invalid("HoldTenant needs a message with a tenant"))
-		return
-	case call.hold != "":
-		defer w.holds.shut()()
 	}
 	err := w.settle(j.Delivery, call, ack{})
 	// A node from before holds existed refuses the field as unknown.

@@ -17,13 +17,13 @@ const (
 func (w *Worker) receiveAll() {
 	for w.receiving.Err() == nil {
 		room := w.awaitRoom()
-		notHeld := w.holds.pass(w.receiving)
+		notHeld := w.holds.receives.pass(w.receiving)
 		notIsolated := w.queue.client.isolation.pass(w.receiving)
 		w.receiveOnce(room, notHeld, notIsolated)
 	}
 }
 
-// awaitRoom returns how many handlers can start. Acks overlap with the next receive, but their number is limited too.
+// awaitRoom returns how many handlers can start. Settlements overlap with the next receive, but their number is limited too.
 func (w *Worker) awaitRoom() int {
 	limit := w.options.Concurrency
 	room := func() int { return min(limit-max(len(w.running), w.unsettled-limit), maxBatchEntries) }

@@ -46,7 +46,7 @@ type Worker struct {
 	options WorkOptions
 	router  *router
 	settler *settler
-	holds   gate // It is shut while a hold is unconfirmed.
+	holds   holds
 
 	holdWarning sync.Once
 

@@ -145,6 +145,61 @@ func TestHoldStopsOneTenant(t *testing.T) {
 	is(t, q.Result(ctx, sent[1].ID, nil), nil)
 }
 
+func TestUnconfirmedSettlementStopsNoOtherTenant(t *testing.T) {
+	for name, failure := range map[string]error{"hold": phxqueue.HoldTenant(time.Hour), "nack": errors.New("failed")} {
+		t.Run(name, func(t *testing.T) {
+			ctx, q := newQueue(t)
+			arrived := make(chan int)
+			var stalled atomic.Bool
+			url := proxy(t, "", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+				if (strings.HasSuffix(r.URL.Path, "/release") || strings.HasSuffix(r.URL.Path, "/nack")) && !stalled.Swap(true) {
+					close(arrived)
+					<-t.Context().Done()
+				}
+				forward.ServeHTTP(w, r)
+			})
+			must(q.Send(ctx, "a", phxqueue.WithTenant("x")))
+			client := connect(t, phxqueue.Config{URLs: []string{url}, Timeout: time.Hour})
+			work(t, client.Queue(q.Name()), func(_ context.Context, m *text) error {
+				if m.Tenant == "x" {
+					return failure
+				}
+				return nil
+			})
+			next(t, arrived)
+			is(t, q.Result(ctx, must(q.Send(ctx, "b", phxqueue.WithTenant("y"))).ID, nil), nil)
+		})
+	}
+}
+
+func TestUnconfirmedHoldStartsNoMessageThatItCovers(t *testing.T) {
+	for name, hold := range map[string]error{"tenant": phxqueue.HoldTenant(time.Hour), "group": phxqueue.HoldGroup(time.Hour)} {
+		t.Run(name, func(t *testing.T) {
+			ctx, q := newQueue(t)
+			events := make(chan string, 100)
+			unconfirmed, confirm := context.WithCancel(t.Context())
+			defer confirm()
+			var stalled atomic.Bool
+			url := proxy(t, "/release", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+				events <- "release"
+				if !stalled.Swap(true) {
+					<-unconfirmed.Done()
+				}
+				forward.ServeHTTP(w, r)
+			})
+			x := phxqueue.WithTenant("x")
+			sent := must(q.SendBatch(ctx, q.Prepare("a", x), q.Prepare("b", x)))
+			work(t, via(t, q, url), func(_ context.Context, m *text) error {
+				events <- m.Body
+				return hold
+			})
+			equal(t, []string{next(t, events), next(t, events), next(t, events)}, []string{"a", "release", "release"})
+			confirm()
+			eventually(t, func() bool { s := must(q.Status(ctx, sent[1].ID)); return s.WaitingFor == "hold" && s.Attempts == 0 })
+		})
+	}
+}
+
 func TestOlderClusterPostponesWithoutTheHold(t *testing.T) {
 	for _, code := range []phxqueue.Code{phxqueue.ErrUpgradeRequired, phxqueue.ErrInvalidArgument, "invalid_request"} {
 		t.Run(string(code), func(t *testing.T) {
