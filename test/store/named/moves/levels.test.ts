@@ -1,10 +1,10 @@
-/** A partition takes its state of feature levels 5 and 6 along, and only to a store that can read it. */
+/** A partition takes its state of feature levels 5 to 7 along, and only to a store that can read it. */
 import test from 'ava';
 import { like } from '../../../support/like.js';
 import { message, receiptsOf, sendAll } from '../fixture.js';
 import { startMoves } from './fixture.js';
 
-for (const level of [5, 6]) {
+for (const level of [5, 6, 7]) {
   test(`a move from feature level ${level} to a store of a lower one is refused`, async (t) => {
     const { source, target, start } = await startMoves(t);
     source.log.level = level;
