@@ -45,6 +45,33 @@ test('createQueue declares filters, also concurrently, and ifExists decides abou
   t.deepEqual(await filtersOf(await client.createQueue(newName(), changed)), { crm: ['c'] });
 });
 
+test('a schedule of a kind reaches only the groups whose filter has it', async (t) => {
+  const groups = ['all', { name: 'mails', kinds: ['mail'] }, { name: 'reports', kinds: ['report'] }];
+  const queue = await (await open(t, url)).createQueue(newName(), { groups, partitions: 1, ...SETTINGS });
+  await queue.kind('mail').schedule('digest', { everyMs: 1_000, body: 'run' });
+  const [run] = await queue.receive({ group: 'all', waitMs: 60_000 });
+  await queue.unschedule('digest');
+  like(t, (await queue.get(run?.id ?? '')).groups, [
+    { group: 'all', state: 'in_flight' },
+    { group: 'mails', state: 'ready' },
+    { group: 'reports', outcome: 'skipped' },
+  ]);
+  like(t, await queue.receive({ group: 'mails', max: 1, waitMs: 60_000 }), [{ id: run?.id, kind: 'mail' }]);
+  t.deepEqual(await queue.receive({ group: 'reports' }), []);
+});
+
+test('result rejects with message_failed for a group that has skipped the message', async (t) => {
+  const groups = ['all', { name: 'crm', kinds: ['created'] }];
+  const queue = await (await open(t, url)).createQueue(newName(), { groups, keepResults: true, ...SETTINGS });
+  for (const group of ['all', 'crm']) queue.work(() => 'done', { group });
+  const { id } = await queue.kind('logged_in').send('Ada');
+  await t.throwsAsync(queue.result(id, { group: 'crm', timeoutMs: 0 }), {
+    code: 'message_failed',
+    message: 'in group "crm", the message was not handled (skipped)',
+  });
+  t.is(await queue.result(id, { group: 'all', timeoutMs: 0 }), 'done');
+});
+
 for (const transport of ['stream', 'http'] as const) {
   test(`${transport}: a router acknowledges an excluded message only if it has no handler for it`, async (t) => {
     const client = await open(t, url, { transport });

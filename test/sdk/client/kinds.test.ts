@@ -3,10 +3,11 @@ import test, { type ExecutionContext } from 'ava';
 import { z } from 'zod';
 import { type Message, type PhxQueueError, textCodec } from '../../../src/ts/index.js';
 import { work_listeners } from '../../../src/ts/sdk/working/worker.js';
+import { skipWaits } from '../../../src/ts/testing.js';
 import { like } from '../../support/like.js';
 import { nodeInProcess } from '../../support/node.js';
-import { assertEventually } from '../../support/waiting.js';
-import { all, gate, newName, open, SETTINGS } from './fixture.js';
+import { assertEventually, until } from '../../support/waiting.js';
+import { all, gate, newName, open, range, SETTINGS } from './fixture.js';
 
 const url = await nodeInProcess();
 const NO_LIMIT = { timeoutMs: 0 };
@@ -78,6 +79,34 @@ test('an unknown kind waits for a newer worker, and costs no attempt', async (t)
   t.is(await mail.result(id, NO_LIMIT), 'attempt 1');
 });
 
+for (const [title, options] of Object.entries({
+  'one message of a key': { prefetch: 0 },
+  'several messages of a key': { prefetch: 6, perKey: 3 },
+})) {
+  test(`old and new workers that lease ${title} keep its order across kinds, and make no dead letter`, async (t) => {
+    const { jobs } = await setUp(t, { maxAttempts: 1, partitions: 2 });
+    const [known, added] = [jobs.kind<number>('known'), jobs.kind<number>('added')];
+    // The new worker cannot lease all of these keys at once, so the old one must meet the added kind.
+    const [keys, steps] = [range(20).map(String), range(8)];
+    for (const body of steps) await (body % 3 === 1 ? added : known).sendBatch(keys.map((key) => ({ body, key })));
+    const handled = new Map(keys.map((key): [string, number[]] => [key, []]));
+    const note = ({ key, body }: Message<number>) => void handled.get(key ?? '')?.push(body);
+    const reported = gate<unknown>();
+    const noteLater = (message: Message<number>) => reported.opened.then(() => note(message));
+    jobs.workKinds([known.handledBy(noteLater), added.handledBy(noteLater)], { concurrency: 4, ...options });
+    jobs.workKinds([known.handledBy(note)], { concurrency: 4, onError: reported.open, ...options });
+    like(t, (await reported.opened) as PhxQueueError, { code: 'unknown_kind' });
+    await until('every message has ended', async () => {
+      // Each postponement would take about five seconds.
+      await skipWaits(jobs);
+      const { acknowledged = 0, dead = 0 } = await jobs.group().info();
+      return acknowledged + dead >= keys.length * steps.length;
+    });
+    like(t, await jobs.group().info(), { dead: 0, failed: 0 });
+    t.deepEqual(handled, new Map(keys.map((key) => [key, steps])));
+  });
+}
+
 test('after unknownKindMs, an unknown kind fails with an error that names it', async (t) => {
   const { jobs, resize, mail } = await setUp(t, { maxAttempts: 1 });
   jobs.workKinds([resize.handledBy(() => 0)], { unknownKindMs: 1, onError: () => undefined });
@@ -147,6 +176,14 @@ test('listings select exactly one kind, in every state', async (t) => {
   like(t, await all(jobs.peek({ kind, contains: 'ready' })), [{ kind, body: 'ready' }]);
   like(t, await all(jobs.peek({ kind, state: 'delayed' })), [{ kind, body: 'later' }]);
   await t.throwsAsync(all(jobs.peek({ kind: '' })), { code: 'invalid_argument', message: /kind/ });
+});
+
+test('a dead letter keeps its kind in a dead_letter_queue', async (t) => {
+  const failed = await (await open(t, url)).createQueue(newName());
+  const { jobs, mail } = await setUp(t, { deadLetterQueue: failed.name });
+  const { id } = await mail.send('"text"');
+  await (await jobs.receive({ waitMs: 60_000 }))[0]?.nack({ dead: true });
+  like(t, await failed.receive({ waitMs: 60_000 }), [{ kind: 'mail', origin: { id } }]);
 });
 
 test('a router starts the recovery of each of its handlers', async (t) => {
