@@ -7,13 +7,19 @@ import { FilterRestoreRun } from './restores.js';
 import { withDrawnSteps } from './scenario.js';
 
 const SEEDS = IS_SOAK ? 200 : 3;
-const RESTORE_PATHS = ['a hold is restored', 'a send between the cuts is skipped'];
+const RESTORE_PATHS = [
+  'a hold is restored',
+  'a send between the cuts is skipped',
+  'a moved partition is restored',
+  'a backup is taken during a move',
+  'a partition moves during a hold',
+];
 
 test.serial('each group gets its kinds in order and keeps its holds, under faults', async (t) => {
   await checkSeeds(t, { simulator: 'filters', from: 1, count: 2, processes: 1, replays: false });
 });
 
-test.serial('each group gets its kinds in order and keeps its holds, across restores', async (t) => {
+test.serial('each group gets its kinds in order and keeps its holds, across moves and restores', async (t) => {
   t.timeout(TEST_TIMEOUT_MS + SEEDS * 5_000);
   const missing = new Set(IS_SOAK ? [...RESTORE_PATHS, ...FILTER_PATHS] : RESTORE_PATHS);
   for (let seed = 1; seed <= SEEDS; seed += 1) {

@@ -7,7 +7,8 @@ import type { Process } from '../workflows/handler.js';
 import type { Observer } from './observer.js';
 import type { Content } from './view.js';
 
-const QUEUE = 'events';
+/** The only queue. */
+export const QUEUE = 'events';
 /** Operators delete this group and create it again. */
 const EXTRA_GROUP = 'extra';
 const GROUPS = ['first', 'second', EXTRA_GROUP];
