@@ -1,6 +1,8 @@
 /** Runs the files and commands of the FastAPI guide, with the client's wheel and a real PostgreSQL. */
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import type { ExecutionContext } from 'ava';
+import { CHROMIUM, launchBrowser } from '../../../../harness/browser.js';
 import { freePorts } from '../../../../harness/free_ports.js';
 import { HAS_PYTHON, PYTHON } from '../../../../harness/python.js';
 import { connect } from '../../../../src/ts/client.js';
@@ -8,7 +10,7 @@ import { startServer } from '../../../../src/ts/testing.js';
 import { openPool, ownPostgres, serialPostgresTest } from '../../../postgres/fixture.js';
 import { scratchFolder } from '../../../support/folders.js';
 import { PHXQUEUE, Run } from '../../../support/processes.js';
-import { until } from '../../../support/waiting.js';
+import { TEST_TIMEOUT_MS, until } from '../../../support/waiting.js';
 import { tool } from '../../package/project.js';
 import { codeOf, pythonBlocksOf } from '../snippets.js';
 
@@ -24,6 +26,24 @@ async function install(folder: string): Promise<NodeJS.ProcessEnv> {
   await python('pip', '--python', join(venv, 'bin/python'), 'install', join(wheels, readdirSync(wheels)[0] ?? ''));
   const PATH = [join(venv, 'bin'), dirname(PHXQUEUE), process.env['PATH']].join(':');
   return { PATH, PYTHONPATH: libraries, PYTHONUNBUFFERED: '1' };
+}
+
+/** Creates a report on the guide's page, and resolves to the values that its bar has had when the result shows. */
+async function watchBar(t: ExecutionContext, url: string): Promise<number[]> {
+  const browser = await launchBrowser();
+  t.teardown(() => browser.close());
+  const page = await browser.newPage();
+  page.setDefaultTimeout(TEST_TIMEOUT_MS);
+  await page.goto(url);
+  // The page records the values itself, because polling could miss them on a busy machine.
+  await page.evaluate(`{
+    const bar = document.querySelector('progress');
+    window.shown = [];
+    new MutationObserver(() => shown.push(bar.value)).observe(bar, { attributes: true });
+  }`);
+  await page.getByRole('button').click();
+  await page.getByText('10 pages are ready').waitFor();
+  return page.evaluate<number[]>('shown');
 }
 
 serialPostgresTest(
@@ -65,7 +85,17 @@ serialPostgresTest(
     const { id } = (await (await fetch(reports, { method: 'POST' })).json()) as { id: string };
     const events = await fetch(`${reports}/${id}/events`);
     t.is(events.headers.get('content-type'), 'text/event-stream; charset=utf-8');
-    t.regex(await events.text(), /"outcome":"acknowledged".*"result":"10 pages are ready"}\n\n$/);
+    const streamed = await events.text();
+    t.regex(streamed, /"progress":0\.\d/);
+    t.regex(streamed, /"outcome":"acknowledged".*"result":"10 pages are ready"}\n\n$/);
+    if (CHROMIUM !== undefined) {
+      const shown = await watchBar(t, reports);
+      t.true(
+        shown.some((value) => value > 0 && value < 1),
+        `the bar shows a fraction among ${shown}`,
+      );
+      t.is(shown.at(-1), 1);
+    }
 
     const jobs = join(cwd, 'shop/jobs.py');
     writeFileSync(jobs, readFileSync(jobs, 'utf8').replace('receipt for', 'invoice for'));
