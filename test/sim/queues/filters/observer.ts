@@ -19,7 +19,8 @@ interface Known {
   readonly rules: KindRules;
   readonly contents: Map<number, Content>;
   view?: View;
-  frozen_at_ms?: number | undefined;
+  /** The freeze of a move. A cut shares this object, and so learns when the freeze has ended. */
+  freeze?: { readonly began_ms: number; lasted_ms: number } | undefined;
   holds: readonly Hold[];
   /** The master that proposed the last command. */
   stamped_by?: StampedCommand['stamped_by'];
@@ -66,9 +67,12 @@ export class Observer {
         if (known?.view === undefined) throw new Error(`partition ${partition.index} is newer than the backup`);
         const view = viewOf(partition, known.contents, restored);
         known.rules.checkRestored(known.view, view);
-        this.#known.set(partition.index, { ...known, view });
-        if (known.holds.some(({ until_ms }) => until_ms > view.clock_ms))
-          this.#reporter.sometimes('a hold is restored');
+        // A restore repeats a thaw between the cuts, which has extended the holds.
+        const freeze = restored.placements.isSuspended(partition) ? known.freeze : undefined;
+        const shift_ms = freeze === undefined ? (known.freeze?.lasted_ms ?? 0) : 0;
+        const holds = known.holds.map((hold) => ({ ...hold, until_ms: hold.until_ms + shift_ms }));
+        this.#known.set(partition.index, { ...known, view, holds, freeze });
+        if (holds.some(({ until_ms }) => until_ms > view.clock_ms)) this.#reporter.sometimes('a hold is restored');
       }
     };
   }
@@ -95,9 +99,10 @@ export class Observer {
       holds: [],
     };
     if (state.placements.refusalOf(proposed) !== null) {
-      if (known.view?.queue_id === partition.queue_id) known.frozen_at_ms ??= state.clock_ms;
+      if (known.view?.queue_id === partition.queue_id) known.freeze ??= { began_ms: state.clock_ms, lasted_ms: 0 };
       return;
     }
+    if (known.freeze !== undefined) known.freeze.lasted_ms = state.clock_ms - known.freeze.began_ms;
     const command = result instanceof Error || this.#isRepeatedReplay(proposed) ? NO_COMMAND : proposed;
     for (const [at, { record }] of command.send?.messages.entries() ?? []) {
       const content: Content = JSON.parse(Buffer.from(decode('QueueMessage', record).body).toString());
@@ -113,12 +118,12 @@ export class Observer {
       this.#trace(
         `${operation}: ${partition.index}/${entry.name} [${entry.kinds}] has ${[...open]}, started ${[...started]}`,
       );
-    const change = { command, partition, before, after, leased, frozen_at_ms: known.frozen_at_ms };
+    const change = { command, partition, before, after, leased, frozen_at_ms: known.freeze?.began_ms };
     known.rules.check(change);
     const holds = checkHolds(known.holds, change, this.#reporter);
     if (holds.length > 0 && stamped_by !== known.stamped_by && before.queue_id === after.queue_id)
       this.#reporter.sometimes('the master changes during a hold');
-    this.#known.set(partition.index, { ...known, view: after, holds, stamped_by, frozen_at_ms: undefined });
+    this.#known.set(partition.index, { ...known, view: after, holds, stamped_by, freeze: undefined });
   }
 
   #isRepeatedReplay({ replay }: PartitionCommand): boolean {
