@@ -48,6 +48,17 @@ def test_an_aborted_trip_cancels_both_bookings(flow, modules):
     assert (airline.cancel.call_count, hotels.cancel.call_count) == (1, 1)
 
 
+def test_a_trip_that_is_aborted_after_a_lost_reply_cancels_its_flight(flow, modules):
+    airline, hotels = modules.providers.airline, modules.providers.hotels
+    airline.book.side_effect, airline.cancel.return_value, hotels.cancel.return_value = TimeoutError, None, None
+    trips = modules.trips.start(flow.client)
+    sent = trips.send({"city": "Lisbon"})
+    until_idle(flow.client)
+    trips.abort(sent.id)
+    until_idle(flow.client)
+    airline.cancel.assert_called_once_with(trip_id=sent.id)
+
+
 def test_a_failed_trip_that_is_aborted_during_its_clean_up_cancels_both_bookings(flow, modules):
     airline, hotels = modules.providers.airline, modules.providers.hotels
     airline.book.return_value, airline.cancel.return_value = {"reference": "R", "price": 1}, None

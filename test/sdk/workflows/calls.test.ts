@@ -1,5 +1,6 @@
 // Runs the calls of feature level 5, and the programs of examples/workflows, against a real node.
 import { createHash } from 'node:crypto';
+import { EventEmitter, once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import test, { type ExecutionContext } from 'ava';
 import { startApprovals } from '../../../examples/workflows/approval.js';
@@ -256,6 +257,24 @@ test.serial('the saga cancels what it has begun after a final failure and after 
   });
   const outcomes = await Promise.all(sent.map(async ({ id }) => (await statusOf(trips, id))?.outcome));
   t.deepEqual(outcomes, ['acknowledged', 'dead_lettered', 'aborted']);
+});
+
+test.serial('the saga cancels a first booking that its worker has not recorded', async (t) => {
+  const { client, idle } = await connect(t);
+  const dying = await open(t, url);
+  const cancelled: string[] = [];
+  const cancel = async (part: string) => void cancelled.push(part);
+  const agency = new EventEmitter();
+  const booked = once(agency, 'booked');
+  const book = () => new Promise<void>(() => agency.emit('booked'));
+  const { id } = await (await startTrips(dying, { book, cancel })).send({ reference: 'lost' });
+  await booked;
+  await dying.close({ timeoutMs: 0 });
+  await client.queue('trips').abort(id);
+  const trips = await startTrips(client, { book, cancel });
+  await idle();
+  t.deepEqual(cancelled, ['flight']);
+  like(t, await statusOf(trips, id), { outcome: 'aborted' });
 });
 
 for (const moment of ['booking', 'cancellation', 'backoff']) {
