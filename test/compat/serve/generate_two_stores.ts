@@ -13,6 +13,7 @@ import { importEntry } from '../names/sdk.js';
 import { ids, writeLevel4 } from './level_4_states.js';
 import { writeLevel5 } from './level_5_states.js';
 import { tickets, writeLevel6 } from './level_6_states.js';
+import { HISTORY_BYTES, writeLevel7 } from './level_7_states.js';
 import { type Api, type Contents, filesOf, OPENED_AT_MS, WRITTEN_AT_MS } from './released_cluster.js';
 import { PUSH_PORT, pushKeysOf, STORES, TwoStores } from './two_stores.js';
 import { lease, receipts, SETTINGS, send, sends, writeAll, YEAR_MS } from './write_states.js';
@@ -90,6 +91,7 @@ async function writePlace({ fixture }: TwoStores, place: string): Promise<void> 
   if (level >= 4) await writeLevel4(api, place);
   if (level >= 5) await writeLevel5(fixture, sdk, place);
   if (level >= 6) await writeLevel6(fixture, sdk, place);
+  if (level >= 7) await writeLevel7(fixture, sdk, place);
   for (const store of STORES) {
     const prefix = `${place}-${store}`;
     await writeJobs(api, `${prefix}-jobs`, store);
@@ -103,7 +105,7 @@ async function writeFolders(program: string): Promise<unknown> {
   const stores = await TwoStores.create(program, WRITTEN_AT_MS, ['checkpoint_signal.js']);
   const { api, cluster } = stores.fixture;
   try {
-    await stores.found();
+    await stores.found(level >= 7 ? [`--history-bytes=${HISTORY_BYTES}`] : []);
     const areActive = async (): Promise<boolean> =>
       (await api.call<{ stores: { state: string }[] }>('GET', 'cluster/stores')).stores[1]?.state === 'active';
     await until('store 2 is active', areActive);

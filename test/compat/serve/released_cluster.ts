@@ -37,7 +37,14 @@ export const PEERS = ['127.0.0.1:17401', '127.0.0.1:17402', '127.0.0.1:17403'] a
 
 const STATES = ['ready', 'in_flight', 'delayed', 'dead'];
 /** Fields that depend on the moment of the request, or that a restart changes. */
-const MOMENTARY = new Set(['oldest_ready_age_ms', 'oldest_waiting_send_age_ms', 'workers', 'worker', 'due_at']);
+const MOMENTARY = new Set([
+  'oldest_ready_age_ms',
+  'oldest_waiting_send_age_ms',
+  'workers',
+  'worker',
+  'due_at',
+  'held_until',
+]);
 
 /** A message as the HTTP API shows it. Only a received message has a receipt. */
 export interface Message {

@@ -11,6 +11,7 @@ import { withoutAdditions } from '../shape.js';
 import { assertLevel4 } from './check_level_4.js';
 import { assertLevel5 } from './check_level_5.js';
 import { assertLevel6 } from './check_level_6.js';
+import { assertLevel7 } from './check_level_7.js';
 import { assertDelivers, assertLevel, assertRemembers, consume } from './check_states.js';
 import { type Api, type Contents, filesOf, type Message, OPENED_AT_MS, PLACES } from './released_cluster.js';
 import { PREFIXES, pushKeysOf, TwoStores } from './two_stores.js';
@@ -21,6 +22,7 @@ export const RELEASES = [
   { version: '0.4.0', level: 4 },
   { version: '0.5.0', level: 5 },
   { version: '0.6.0', level: 6 },
+  { version: '0.7.0', level: 7 },
 ];
 
 /** Creates two stores that have not started, and closes them after the test. */
@@ -117,6 +119,7 @@ export async function assertEffects(
   if (level >= 4) await assertLevel4(t, stores.fixture, contents);
   if (level >= 5) await assertLevel5(t, stores.fixture, contents, is_restored);
   if (level >= 6) await assertLevel6(t, stores.fixture, contents);
+  if (level >= 7) await assertLevel7(t, stores.fixture, contents);
 }
 
 /** The stored files of a release, and a function that starts two stores on its folders. */

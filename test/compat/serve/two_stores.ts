@@ -55,12 +55,12 @@ export class TwoStores {
     });
   }
 
-  /** Starts a new cluster with API keys, and adds the second store. */
-  async found(): Promise<void> {
-    const key_flags = this.fixture.keyFlags(ADMIN_SECRET);
-    await this.#startNode(0, key_flags);
+  /** Starts a new cluster with API keys, and adds the second store. Both nodes get `other_flags`. */
+  async found(other_flags: string[]): Promise<void> {
+    const flags = [...this.fixture.keyFlags(ADMIN_SECRET), ...other_flags];
+    await this.#startNode(0, flags);
     await this.fixture.run('cluster', 'stores', 'add', PEERS[1]);
-    await this.#startNode(1, key_flags);
+    await this.#startNode(1, flags);
   }
 
   /** Starts both nodes on the data in their folders, and waits until they are ready. */
