@@ -12,11 +12,22 @@ import type * as Machine from '../../../src/ts/store/state/state_machine.js';
 import type * as Simulation from '../../sim/queues/pairs/simulation.js';
 import type * as Worlds from '../../sim/queues/pairs/world.js';
 import type * as Fixture from '../../store/named/replicated/leases/fixture.js';
+import type * as Workflows from '../../store/named/workflows/fixture.js';
 import { fixtureFolder, levelOfRelease, versionOf } from '../names/releases.js';
 import { batchLogs } from './batches.js';
 import { level5Values } from './level_5_commands.js';
 import { level6Logs } from './level_6_commands.js';
-import { applyValue, digestOf, digestOfResults, logsFile, operationsIn, type RecordedLog } from './recorded_logs.js';
+import { level7Logs } from './level_7_commands.js';
+import { level7StoreLogs } from './level_7_stores.js';
+import {
+  applyValue,
+  digestOf,
+  digestOfResults,
+  logsFile,
+  operationsIn,
+  type RecordedLog,
+  valuesOf,
+} from './recorded_logs.js';
 
 /** The default number of seeds from which the runs are chosen. */
 const SEEDS = 70;
@@ -60,9 +71,7 @@ async function record(seed: number): Promise<Run | string> {
   const run: Run = { logs: [], covered: [...met.keys()] };
   for (const { store_id, log, machine } of world?.cluster.stores ?? []) {
     log.corrupt.clear();
-    const values: string[] = [];
-    for (let instance = 1; instance <= log.appliedThrough(0); instance += 1)
-      values.push(Buffer.from(await log.value(0, instance)).toString('hex'));
+    const values = await valuesOf(log);
     const replica = new StoreStateMachine(1);
     for (const [index, hex] of values.entries()) applyValue(replica, index + 1, hex);
     if (digestOf(replica) !== digestOf(machine)) return 'a replay gives another state, as when its steps are costly';
@@ -102,6 +111,10 @@ if (levelOfRelease(version) >= 5) {
   await save('batch', batchLogs(fixture).map(withDigests));
   if (levelOfRelease(version) >= 6) logs.push(...level6Logs(fixture).map(withDigests));
   logs.push(withDigests({ name: 'level 5', values: level5Values(fixture) }));
+  if (levelOfRelease(version) >= 7) {
+    const workflows = await load<typeof Workflows>('test/store/named/workflows/fixture.js');
+    logs.push(...[...level7Logs(fixture), ...(await level7StoreLogs(workflows))].map(withDigests));
+  }
 }
 const runs: Run[] = [];
 for (let seed = 1; seed <= Number(seeds); seed += 1) {

@@ -8,6 +8,7 @@ import { decode, type SendResponse } from '../../../src/ts/protocol/messages.js'
 import type { LeaseGrant } from '../../../src/ts/store/named/replicated/leases/grant.js';
 import { CommandKind, decodeCommand } from '../../../src/ts/store/state/command.js';
 import type { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
+import type { MemoryLog } from '../../support/memory_log.js';
 import { fixtureFolder } from '../names/releases.js';
 
 /** The gzipped JSON file with a release's `RecordedLog`s: those with all kinds of command, or with large batches. */
@@ -55,6 +56,14 @@ export function digestOfResults(hex: string, results: readonly unknown[]): strin
 /** The value of an instance with these commands, in hexadecimal. */
 export function valueOfCommands(commands: readonly (readonly Uint8Array[])[]): string {
   return Buffer.from(batchValue(ballotFrom(0), commands)).toString('hex');
+}
+
+/** The values of the first Paxos group of a log, in hexadecimal. */
+export async function valuesOf(log: MemoryLog): Promise<string[]> {
+  const values: string[] = [];
+  for (let instance = 1; instance <= log.appliedThrough(0); instance += 1)
+    values.push(Buffer.from(await log.value(0, instance)).toString('hex'));
+  return values;
 }
 
 /** Applies the value of an instance, and returns the results of its commands. */

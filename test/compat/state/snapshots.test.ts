@@ -17,7 +17,11 @@ function readLogs(file: string): RecordedLog[] {
 }
 
 /** Replays a log, and describes the first snapshot or result that differs from the release's. */
-function firstDifference({ name, values, digests, results }: RecordedLog, restores: boolean): string[] {
+function firstDifference(
+  { name, values, digests, results }: RecordedLog,
+  restores: boolean,
+  period = INSTANCES_PER_SNAPSHOT,
+): string[] {
   let machine = new StoreStateMachine(1);
   for (const [index, hex] of values.entries()) {
     const instance = index + 1;
@@ -26,7 +30,7 @@ function firstDifference({ name, values, digests, results }: RecordedLog, restor
     ];
     const applied = applyValue(machine, instance, hex);
     if (results !== undefined && digestOfResults(hex, applied) !== results[index]) return describe('results');
-    if (instance % INSTANCES_PER_SNAPSHOT !== 0 && instance < values.length) continue;
+    if (instance % period !== 0 && instance < values.length) continue;
     if (digestOf(machine) !== digests[index]) return describe('snapshot');
     if (!restores) continue;
     const [snapshot, retention] = [Buffer.concat(machine.snapshot(0)), Buffer.concat(machine.retention(0))];
@@ -43,6 +47,8 @@ for (const [version, kind] of [
   ['0.5.0', 'batch'],
   ['0.6.0', 'command'],
   ['0.6.0', 'batch'],
+  ['0.7.0', 'command'],
+  ['0.7.0', 'batch'],
 ] as const) {
   const logs = readLogs(logsFile(version, kind));
 
@@ -58,6 +64,13 @@ for (const [version, kind] of [
       (IS_SOAK ? logs : logs.slice(0, 2)).flatMap((log) => firstDifference(log, true)),
       [],
     );
+  });
+}
+
+// Some of these states, such as an unfinished replay, last for only one or two instances.
+for (const log of readLogs(logsFile('0.7.0', 'command')).filter(({ name }) => name.startsWith('level 7'))) {
+  test(`a replica that restores a snapshot after each instance continues the log "${log.name}"`, (t) => {
+    t.deepEqual(firstDifference(log, true, 1), []);
   });
 }
 
@@ -79,4 +92,5 @@ test('the recorded logs have the operations of jobs, workflows and moves at the 
   const added = ['release_journals', 'fail_step', 'continue_as_new', 'share', 'reset_time'];
   t.deepEqual(missingOperations('0.5.0', 5, added), []);
   t.deepEqual(missingOperations('0.6.0', 6, added), []);
+  t.deepEqual(missingOperations('0.7.0', 7, [...added, 'drop_children']), []);
 });
