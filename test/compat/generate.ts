@@ -16,6 +16,7 @@ import { generateLocks, generateStore } from './generate_data.js';
 import { generatePeerBytes } from './generate_peer_bytes.js';
 import { extractConfigKeys, schemaKeys } from './names/config_keys.js';
 import { commandNames, extractFlags } from './names/flags.js';
+import { goNames } from './names/go.js';
 import { jsonOutput } from './names/json_output.js';
 import { nodeNames } from './names/node.js';
 import { pythonNames } from './names/python.js';
@@ -78,6 +79,7 @@ async function names(release: string): Promise<void> {
   if (levelOfRelease(version) >= 5) await saveList('json_output', await jsonOutput(release));
   if (entriesOf(release).includes('phxqueue/postgres')) await saveList('sql', await sqlNames(release));
   if (existsSync(join(release, 'clients', 'python'))) await saveList('python', await pythonNames(release));
+  if (existsSync(join(release, 'clients', 'go'))) await saveList('go', await goNames(release));
   const deployment = await Deployment.prepare(NAMES_LAYOUT);
   try {
     if (!WITH_SERVER_NAMES.some((each) => each === version))

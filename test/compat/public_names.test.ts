@@ -1,8 +1,10 @@
 /** Every public name of every release still exists. Adding a name needs no change to these tests. */
 import test from 'ava';
+import { HAS_GO } from '../../harness/go.js';
 import { CURRENT, Deployment } from './deployment.js';
 import { type ConfigSamples, schemaKeys, UNKNOWN_KEY, unknownKeys } from './names/config_keys.js';
 import { commandNames, type Flags, flagError } from './names/flags.js';
+import { goNames } from './names/go.js';
 import { nodeNames } from './names/node.js';
 import { hasInterpreter, pythonNames } from './names/python.js';
 import { RELEASES, released, since, WITH_SERVER_NAMES } from './names/releases.js';
@@ -75,4 +77,8 @@ test('released SQL functions accept the same calls, and tables keep their column
 
 (hasInterpreter() ? test : test.skip)('released Python names exist and accept the same calls', async (t) => {
   t.deepEqual(missing(t, since('0.3.0'), 'python', await pythonNames(CURRENT)), []);
+});
+
+(HAS_GO ? test : test.skip)('released Go names exist and keep their types', async (t) => {
+  t.deepEqual(missing(t, since('0.7.0'), 'go', await goNames(CURRENT)), []);
 });

@@ -3,6 +3,7 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { ServeCluster } from '../../../harness/serve_cluster.js';
+import { ofKind } from '../serve/level_7_states.js';
 import { ADMIN_SECRET, Api } from '../serve/released_cluster.js';
 import { keyPaths } from '../shape.js';
 import { levelOfRelease, versionOf } from './releases.js';
@@ -54,9 +55,25 @@ const CALLS = [
 /** The subcommands that release 0.6.0 added. They run first. */
 const CALLS_OF_0_6_0 = ['search jobs declined --limit 1'];
 
-async function writeDeadLetter(api: Api): Promise<string> {
+/** The calls that release 0.7.0 added. They run last. `ID` is at first the id of a new dead letter of the kind `mail`. */
+const CALLS_OF_0_7_0 = [
+  'dead-letters list jobs --kind mail',
+  'search jobs declined --kind mail --limit 1',
+  'message abort jobs ID --reason unwanted',
+  'group create jobs mailer --kind mail',
+  'send jobs hello --kind sms --dedup-id greeting',
+  'peek jobs --kind sms',
+  'message show jobs --kind sms --dedup-id greeting',
+  'receive jobs --wait 30s',
+  'message wait jobs ID --follow',
+  'queue show jobs',
+  'group update jobs mailer --all-kinds',
+  'group replay jobs mailer --since 1h --only-skipped',
+];
+
+async function writeDeadLetter(api: Api, fields = {}): Promise<string> {
   await api.call('PUT', 'queues/jobs', { keep_results: true });
-  await api.call('POST', 'queues/jobs/messages', { messages: [{ body: 'declined', key: 'a' }] });
+  await api.call('POST', 'queues/jobs/messages', { messages: [{ body: 'declined', key: 'a', ...fields }] });
   const [message] = await api.receive('jobs', 'default');
   await api.call('POST', 'queues/jobs/nack', { receipts: [message?.receipt], dead: true, reason: 'card declined' });
   return message?.id ?? '';
@@ -70,18 +87,25 @@ export async function jsonOutput(build: string): Promise<string[]> {
     await Object.assign(await cluster.newNode(), { program })
       .start(['--require-keys'])
       .ready();
-    let id = await writeDeadLetter(new Api(cluster.urls));
+    const [api, level] = [new Api(cluster.urls), levelOfRelease(versionOf(build))];
     // The test scripts set this variable to start the commands from their bundle.
     const { NODE_OPTIONS } = process.env;
     const env = { NODE_OPTIONS, PHXQUEUE_URL: cluster.url, PHXQUEUE_API_KEY: ADMIN_SECRET };
     const options = { cwd: cluster.folder, env };
     const names: string[] = [];
-    for (const call of [...(levelOfRelease(versionOf(build)) >= 6 ? CALLS_OF_0_6_0 : []), ...CALLS]) {
-      const args = [program, ...call.replace('ID', id).split(' '), '--json'];
-      const output = JSON.parse((await promisify(execFile)(process.execPath, args, options)).stdout);
-      if (call.startsWith('send ')) id = output.id;
-      names.push(...keyPaths(output).map((key) => `${call}: ${key}`));
-    }
+    const runAll = async (calls: readonly string[], first_id: string): Promise<void> => {
+      let id = first_id;
+      for (const call of calls) {
+        const args = [program, ...call.replace('ID', id).split(' '), '--json'];
+        const { stdout } = await promisify(execFile)(process.execPath, args, options);
+        // With --follow, each line is a document.
+        const output = JSON.parse(call.includes('--follow') ? `[${stdout.trimEnd().split('\n')}]` : stdout);
+        if (call.startsWith('send ')) id = output.id;
+        names.push(...keyPaths(output).map((key) => `${call}: ${key}`));
+      }
+    };
+    await runAll([...(level >= 6 ? CALLS_OF_0_6_0 : []), ...CALLS], await writeDeadLetter(api));
+    if (level >= 7) await runAll(CALLS_OF_0_7_0, await writeDeadLetter(api, ofKind('mail')));
     return names;
   } finally {
     await cluster.close();
