@@ -8,14 +8,19 @@ import { existsSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import type * as Channels from '../../../src/ts/common/stream/stream_channels.js';
 import { FrameKind } from '../../../src/ts/common/stream/stream_frames.js';
 import { levelOfRelease, versionOf } from '../names/releases.js';
 import { importModule } from '../names/sdk.js';
 import { loadProto } from '../wire.js';
+import { CHANNELS_QUEUE, type ChannelCalls, channelsFile, searchChannel } from './channels.js';
+import { ofKind } from './level_7_states.js';
 import { type ByteStream, openByteStream, QUEUE } from './recorded_frames.js';
 import {
   createLevel6Queues,
+  createLevel7Queue,
   type Exchange,
+  FILTERED_QUEUE,
   type Part,
   PartReader,
   PROTOCOLS,
@@ -198,6 +203,53 @@ function sampleWithPartitions({ part }: Recorder): Exchange {
   return { call: hexOf(call), replies: [hexOf(reply)], is_sample: true };
 }
 
+/** Makes calls with the fields that release 0.7.0 added: `excluded`, holds and `on_dead_child`. */
+async function converseWithFilter({ call }: Recorder): Promise<void> {
+  const queue = FILTERED_QUEUE;
+  const receive = (): Promise<Part[]> => call('RECEIVE', { max: 1, wait_ms: 0 }, queue);
+  const postpone = (receipt: string, hold: string): Promise<Part[]> =>
+    call('RELEASE', { receipts: [receipt], delay_ms: 3_600_000, hold }, queue);
+  await postpone(receiptIn(await receive()), 'tenant');
+  const receipt = receiptIn(await receive());
+  assert.match(JSON.stringify(await call('RECEIVE_RECORDS', { max: 9, wait_ms: 0 }, queue)), /"excluded":true/);
+  const messages = [{ body: 'child', ...ofKind('mail') }];
+  await call('SPAWN', { receipt, name: 'ship', queue, messages, done: true, on_dead_child: 'wait' }, queue);
+  const child = receiptIn(await call('RECEIVE', { wait_ms: 30_000 }, queue));
+  await call('NACK', { receipts: [child], dead: true }, queue);
+  await postpone(receipt, 'group');
+  await call('SEND', { messages }, queue);
+  assert.doesNotMatch(JSON.stringify(await receive()), /"receipt"/);
+}
+
+/** Encodes a reply that offers channels, the credit that accepts them, and a delivery on one of them. */
+function sampleWithChannels({ part }: Recorder): Exchange {
+  const subscription = part('SUBSCRIBE', { max: 8, request_id: 'w' });
+  const { id } = subscription;
+  const hexOf = (...parts: object[]): string => PARTS.encode({ parts }).toString('hex');
+  const call = hexOf(subscription, { id, kind: FrameKind.CREDIT, limit: 9, channels: 8 });
+  const replies = [{ channels: 8 }, { channel: 3 }].map((own) => hexOf({ id, status: 200, continues: true, ...own }));
+  return { call, replies, is_sample: true };
+}
+
+/** Records the calls of a worker with channels, and checks that they work with the release's node. */
+async function recordChannels(url: string, { part }: Recorder): Promise<void> {
+  const { channelRequestIds } = await importModule<typeof Channels>(release, `${codecs}/stream_channels.js`);
+  const hexOf = (one: object): string => PARTS.encode({ parts: [one] }).toString('hex');
+  const [max, offered] = [1_000, 8];
+  const subscription = part('SUBSCRIBE', { max, request_id: 'w', repeated: false }, CHANNELS_QUEUE);
+  const calls: ChannelCalls = {
+    subscribe: hexOf(subscription),
+    offered,
+    accept: hexOf({ id: subscription.id, kind: FrameKind.CREDIT, limit: max, channels: offered }),
+    searches: channelRequestIds('w', offered).map((request_id) =>
+      hexOf(part('RECEIVE', { max, request_id, cancel: true }, CHANNELS_QUEUE)),
+    ),
+  };
+  const search = await searchChannel(url, calls);
+  assert.deepEqual([search.offered, search.found], [offered, search.delivered]);
+  await writeFile(channelsFile(version), `${JSON.stringify(calls, null, 1)}\n`);
+}
+
 await withReleasedNode(release, async (url) => {
   const stream = await openByteStream(url, PROTOCOLS);
   const calls = recorder(stream);
@@ -209,6 +261,12 @@ await withReleasedNode(release, async (url) => {
       await converseWithSuspects(calls);
       exchanges.push(sampleWithPartitions(calls));
       await converseWithDigests(calls);
+    }
+    if (levelOfRelease(version) >= 7) {
+      await createLevel7Queue(url);
+      await converseWithFilter(calls);
+      exchanges.push(sampleWithChannels(calls));
+      await recordChannels(url, calls);
     }
   } finally {
     stream.socket.terminate();

@@ -34,6 +34,18 @@ export async function createLevel6Queues(url: string): Promise<void> {
   }
 }
 
+/** The fourth queue, from release 0.7.0 on. */
+export const FILTERED_QUEUE = 'filtered';
+
+/** Creates `FILTERED_QUEUE` on a node without API keys. Its messages are from before the filter of its group. */
+export async function createLevel7Queue(url: string): Promise<void> {
+  const [api, path] = [new Api([url]), `queues/${FILTERED_QUEUE}`];
+  await api.call('PUT', path, { partitions: 1, lease_ms: 3_600_000 });
+  const messages = ['acme', 'acme', 'globex', 'globex'].map((tenant) => ({ body: 'excluded', tenant }));
+  await api.call('POST', `${path}/messages`, { messages });
+  await api.call('PATCH', `${path}/groups/default`, { kinds: ['mail'] });
+}
+
 /** One WebSocket message of the client, and those that the server sent before the next one, in hexadecimal. */
 export interface Exchange {
   readonly call: string;
@@ -53,6 +65,8 @@ export interface Part {
   readonly handle?: number;
   readonly opened?: object;
   readonly partition?: number;
+  readonly channels?: number;
+  readonly channel?: number;
   readonly payload?: { readonly messages?: readonly Delivered[] };
 }
 
@@ -99,6 +113,25 @@ function decodeAs<Value>(name: string, bytes: Uint8Array): Value {
 function encodeAs(name: string, value: object): Buffer {
   const type = root.lookupType(name);
   return Buffer.from(type.encode(type.fromObject(value)).finish());
+}
+
+/** Decodes the payload of a call of this kind. */
+export function decodeCall(kind: string, bytes: Buffer): object {
+  return decodeAs(PAYLOAD_TYPES[kind]?.[0] ?? '', bytes);
+}
+
+/** Encodes the payload of a call of this kind. */
+export function encodeCall(kind: string, payload: object): Buffer {
+  return encodeAs(PAYLOAD_TYPES[kind]?.[0] ?? '', payload);
+}
+
+/** Decodes the body of an HTTP reply to a call of this kind, as if it had come on a stream. */
+export function decodeReply(kind: string, status: number, bytes: Buffer): Part {
+  return {
+    id: 0,
+    status,
+    payload: decodeAs<object>(status >= 400 ? 'Problem' : (PAYLOAD_TYPES[kind]?.[1] ?? ''), bytes),
+  };
 }
 
 /** Reads the messages of one stream with protobufjs, as a client of another author would. */

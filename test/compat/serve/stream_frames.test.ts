@@ -6,12 +6,13 @@ import { decodeFrame, encodeFrame } from '../../../src/ts/common/stream/stream_f
 import { versionOf } from '../../../src/ts/common/stream/stream_versions.js';
 import { like } from '../../support/like.js';
 import { startCluster } from '../../support/processes.js';
-import { levelOfRelease } from '../names/releases.js';
+import { levelOfRelease, since } from '../names/releases.js';
 import { withoutAdditions } from '../shape.js';
+import { type ChannelCalls, channelsFile, searchChannel } from './channels.js';
 import { FRAMES_FILE, openByteStream, type RecordedFrame } from './recorded_frames.js';
 import {
   createLevel6Queues,
-  decodeRecord,
+  createLevel7Queue,
   type Exchange,
   encodeCalls,
   type Part,
@@ -20,12 +21,9 @@ import {
   partsFile,
   RELAYED_QUEUE,
 } from './recorded_parts.js';
+import { stableParts, VARYING, valuesIn } from './stable_replies.js';
 
 const frames: RecordedFrame[] = JSON.parse(readFileSync(FRAMES_FILE, 'utf8'));
-/** The keys of a reply whose values differ between runs, or are worded for people. */
-const VARYING = new Set(['id', 'receipt', 'sent_at', 'title', 'detail', 'at', 'deadline']);
-/** The same for the keys that release 0.5.0 added. */
-const VARYING_IN_PARTS = new Set([...VARYING, 'nonce', 'cluster_id', 'queue_uid', 'sent_at_ms', 'stable_id']);
 
 function decode(bytes: Buffer): RecordedFrame['fields'] {
   const frame = decodeFrame(bytes);
@@ -69,24 +67,6 @@ test('a new node answers the calls of release 0.3.0 as that release did', async 
   }
 });
 
-/** The fields of some replies that are the same in each run, in the order of their calls. */
-function stableParts(replies: readonly Part[]): unknown {
-  return replies
-    .toSorted((one, other) => one.id - other.id)
-    .map(({ id, status, continues, handle, opened, partition, payload }) => {
-      const text = JSON.stringify({ opened, payload }, (key, value) => {
-        if (key === 'record') return decodeRecord(value);
-        // The id of a record is its number in the partition.
-        return VARYING_IN_PARTS.has(key) && !(key === 'id' && typeof value === 'number') ? typeof value : value;
-      });
-      return { id, status, continues, handle, partition, ...JSON.parse(text) };
-    });
-}
-
-function valuesIn(replies: readonly Part[], field: 'receipt' | 'stable_id'): string[] {
-  return replies.flatMap(({ payload }) => payload?.messages?.flatMap((message) => message[field] ?? []) ?? []);
-}
-
 function assertSameBytes(t: ExecutionContext, exchanges: readonly Exchange[], kind_count: number): void {
   const version = versionOf('phxqueue.v2');
   const kinds = new Set<number>();
@@ -103,6 +83,7 @@ async function assertSameReplies(t: ExecutionContext, exchanges: readonly Exchan
   const { socket, next } = await openByteStream(url, PROTOCOLS);
   t.teardown(() => socket.terminate());
   if (level >= 6) await createLevel6Queues(url);
+  if (level >= 7) await createLevel7Queue(url);
   const reader = new PartReader();
   // Calls need this node's receipts and confirmation ids. A call without any is sent as recorded.
   const receipts = new Map<unknown, string | undefined>();
@@ -126,10 +107,18 @@ async function assertSameReplies(t: ExecutionContext, exchanges: readonly Exchan
   }
 }
 
-for (const [version, kind_count] of Object.entries({ '0.4.0': 15, '0.5.0': 19, '0.6.0': 19 })) {
+for (const [version, kind_count] of Object.entries({ '0.4.0': 15, '0.5.0': 19, '0.6.0': 19, '0.7.0': 19 })) {
   const exchanges: Exchange[] = JSON.parse(readFileSync(partsFile(version), 'utf8'));
   test(`each kind of part of release ${version} is decoded, and encoded to the same bytes`, (t) =>
     assertSameBytes(t, exchanges, kind_count));
   test(`a new node answers the calls of release ${version} as that release did`, (t) =>
     assertSameReplies(t, exchanges, levelOfRelease(version)));
+}
+
+for (const version of since('0.7.0')) {
+  const calls: ChannelCalls = JSON.parse(readFileSync(channelsFile(version), 'utf8'));
+  test(`a worker of release ${version} gets channels from a new node, and finds their leases`, async (t) => {
+    const { offered, delivered, found } = await searchChannel((await startCluster(t)).url, calls);
+    t.deepEqual([offered, found.length, found], [calls.offered, 1, delivered]);
+  });
 }

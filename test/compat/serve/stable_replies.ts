@@ -1,0 +1,32 @@
+/** Compares the protobuf replies of a new node with recorded ones, which have other ids, times and receipts. */
+import { type Delivered, decodeRecord, type Part } from './recorded_parts.js';
+
+/** The keys of a reply whose values differ between runs, or are worded for people. */
+export const VARYING: ReadonlySet<string> = new Set(['id', 'receipt', 'sent_at', 'title', 'detail', 'at', 'deadline']);
+/** The same for the keys that release 0.5.0 added. */
+const VARYING_IN_PARTS = new Set([...VARYING, 'nonce', 'cluster_id', 'queue_uid', 'sent_at_ms', 'stable_id']);
+
+/** The inbox stores an `inbox_id`, so only the ids in it may differ. */
+function stableInboxId({ id, stable_id }: Delivered, inbox_id: string): string[] {
+  return inbox_id.split(' ').map((part) => (part === id ? 'id' : part === stable_id ? 'stable_id' : part));
+}
+
+/** The fields of some replies that are the same in each run, in the order of their calls. */
+export function stableParts(replies: readonly Part[]): unknown {
+  return replies
+    .toSorted((one, other) => one.id - other.id)
+    .map(({ id, status, continues, handle, opened, partition, channels, payload }) => {
+      const text = JSON.stringify({ channels, opened, payload }, function (this: Delivered, key, value) {
+        if (key === 'record') return decodeRecord(value);
+        if (key === 'inbox_id') return stableInboxId(this, value);
+        // The id of a record is its number in the partition.
+        return VARYING_IN_PARTS.has(key) && !(key === 'id' && typeof value === 'number') ? typeof value : value;
+      });
+      return { id, status, continues, handle, partition, ...JSON.parse(text) };
+    });
+}
+
+/** The values of one field in the messages that some replies deliver. */
+export function valuesIn(replies: readonly Part[], field: 'receipt' | 'stable_id'): string[] {
+  return replies.flatMap(({ payload }) => payload?.messages?.flatMap((message) => message[field] ?? []) ?? []);
+}
