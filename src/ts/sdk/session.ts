@@ -176,11 +176,12 @@ export class Session {
     controller: AbortController,
     until_ms: number,
   ): Promise<Reply> {
+    const longestPauseMs = (): number => this.#poll_slots.longestPauseMs(until_ms);
     return this.#poll_slots.run(until_ms, controller.signal, (may_wait) => {
       // With 0, a server would not check that the group exists.
       const query = { ...options.query, wait_ms: may_wait ? POLL_MS : 1 };
       // A burst of requests reaches the server late. Giving up on them early would only add their repetitions to it.
-      const request = { ...options, query, waitMs: may_wait ? 2 * POLL_MS : 0 };
+      const request = { ...options, query, waitMs: may_wait ? 2 * POLL_MS : 0, longestPauseMs };
       return this.poll<Reply>(queue, path, request, controller);
     });
   }

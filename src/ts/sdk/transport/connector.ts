@@ -1,6 +1,6 @@
 /** Opens the connections to one server, and explains why that fails. */
 import { connect as connectTcp, isIP, type Socket } from 'node:net';
-import { type ConnectionOptions, connect as connectTls } from 'node:tls';
+import { type ConnectionOptions, connect as connectTls, createSecureContext, type SecureContext } from 'node:tls';
 import { addressTimeout } from '../../common/net/address_timeout.js';
 import { startTimeLimit } from '../clock.js';
 import { Addresses } from './addresses.js';
@@ -78,6 +78,7 @@ export class Connector {
   readonly #connecting = new Set<Socket>();
   /** Lets the next connection skip most of the TLS handshake. */
   #session: Buffer | undefined;
+  #parsed: { readonly credentials: readonly unknown[]; readonly context: SecureContext } | undefined;
 
   constructor(tls: TlsOptions | undefined) {
     this.#tls = tls;
@@ -112,8 +113,21 @@ export class Connector {
     // TLS does not allow an IP address as a server name.
     const servername = this.#tls?.servername || (isIP(address.host) === 0 ? address.host : undefined);
     const options = { ...this.#tls, ...address, servername, session: this.#session, ALPNProtocols: ['http/1.1'] };
-    return connectTls(options).on('session', (session: Buffer) => {
+    return connectTls({ secureContext: this.#secureContext(), ...options }).on('session', (session: Buffer) => {
       this.#session = session;
     });
+  }
+
+  /** Parsing certificates takes longer than a refused connection. A program may replace them in its options, though. */
+  #secureContext(): SecureContext | undefined {
+    const { ca, cert, key, pfx, passphrase } = this.#tls ?? {};
+    // The default authorities can change at any time.
+    if (ca === undefined) return undefined;
+    const credentials = [ca, cert, key, pfx, passphrase].flat();
+    const earlier = this.#parsed?.credentials;
+    if (earlier?.length !== credentials.length || credentials.some((each, at) => each !== earlier[at])) {
+      this.#parsed = { credentials, context: createSecureContext(this.#tls) };
+    }
+    return this.#parsed?.context;
   }
 }

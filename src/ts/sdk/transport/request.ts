@@ -41,6 +41,8 @@ export interface RequestOptions {
   readonly timeoutMs?: number | undefined;
   /** How long the server may hold a long poll. Both time limits grow by this much. */
   readonly waitMs?: number | undefined;
+  /** Raises the longest pause between retries. */
+  readonly longestPauseMs?: (() => number) | undefined;
   readonly receiving?: Receiving | undefined;
   /** Whether the request may be sent again after an unknown outcome. By default GET, PUT and PATCH may. */
   readonly repeatable?: boolean | undefined;
@@ -320,7 +322,7 @@ export class Request {
     const failures = this.#record(endpoint, error, timeout_ms);
     if (!is_throttled) servers.leave(endpoint, address_changes);
     const has_tried_all = this.#attempts % servers.round_length === 0;
-    this.#backoff ??= new Backoff(RETRY_BACKOFF);
+    this.#backoff ??= new Backoff(backoffLimitsOf(this.#options));
     const is_searching = this.#options.isFirst === true && failures.every(isSilence);
     const pauses = is_throttled || (has_tried_all && !is_searching);
     const pause_ms = pauses ? Math.max(this.#backoff.next(), error.retryAfterMs ?? 0) : 0;
@@ -349,6 +351,15 @@ export class Request {
     if (!keeps_before) this.#failures.set(endpoint, error);
     return [...this.#failures.values()];
   }
+}
+
+function backoffLimitsOf({ longestPauseMs }: RequestOptions): BackoffLimits {
+  return {
+    first_ms: RETRY_BACKOFF.first_ms,
+    get longest_ms() {
+      return Math.max(RETRY_BACKOFF.longest_ms, longestPauseMs?.() ?? 0);
+    },
+  };
 }
 
 /** Whether no other server would change the outcome. */

@@ -9,6 +9,9 @@ export const POLLS_MAX = 256;
 /** The pause before a check: the shortest, and its growth with each waiting caller, which limits the servers' load. */
 const CHECK_MS_MIN = 50;
 const CHECK_MS_PER_CALLER = 5;
+/** The growth of the longest pause between retries with each waiting caller, and its limit. */
+const RETRY_MS_PER_CALLER = 25;
+const RETRY_MS_MAX = 30_000;
 const SETTLEMENT = /\/(ack|nack|extend|release)$/;
 const STEP = /\/(steps|step-failures|running-steps|spawn|suspend|continue)$/;
 
@@ -88,6 +91,15 @@ export class RequestSlots {
 /** The slots of the calls that wait, such as `result`. */
 export class PollSlots {
   readonly #slots = new Slots(POLLS_MAX);
+  #callers = 0;
+
+  /**
+   * How far the pauses between the retries of a call that waits until a time may grow. Each retry opens a connection, so
+   * hundreds of callers that retry every second would take all of the process's CPU time during an outage.
+   */
+  longestPauseMs(until_ms: number): number {
+    return Math.min(this.#callers * RETRY_MS_PER_CALLER, RETRY_MS_MAX, (until_ms - now()) / 4);
+  }
 
   /**
    * Makes one request of a call that waits until a time, by `now()`. Unless `may_wait` is set, it must be a check, which
@@ -102,6 +114,7 @@ export class PollSlots {
       waiting?.abort();
     };
     this.#slots.enter(start);
+    this.#callers += 1;
     try {
       if (!has_slot) {
         waiting = new AbortController();
@@ -111,6 +124,7 @@ export class PollSlots {
       }
       return await ask(has_slot);
     } finally {
+      this.#callers -= 1;
       this.#slots.leave(start);
     }
   }
