@@ -66,7 +66,11 @@ export const SENT_FIELDS = {
   },
   dedup_id: {
     kept: 'stored',
-    schema: { ...TEXT, description: 'The queue stores one message with this id within `dedup_window_ms`.' },
+    schema: {
+      ...TEXT,
+      description: 'The queue stores one message with this id within `dedup_window_ms`. ' +
+        'For a message of a kind, the clients send `LENGTH:KIND:ID`, such as `5:order:o1`.',
+    },
   },
   priority: {
     feature: 'lanes', kept: 'forwarded',

@@ -21,7 +21,7 @@ final class Cluster {
     T send(DefaultApi api, boolean repeated) throws ApiException, Failure;
   }
 
-  /** A request, or one element of a batch, has failed. */
+  /** A request, or one element of a batch, has failed. One of its attempts may have taken effect all the same. */
   static final class Failure extends Exception {
     final boolean retryable;
 
