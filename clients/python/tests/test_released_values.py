@@ -1,4 +1,4 @@
-"""The pickles and the recorded errors that release 0.6.0 has written with released_values.py."""
+"""The pickles and the recorded errors that releases have written with released_values.py."""
 
 import base64
 import json
@@ -11,7 +11,18 @@ from support import ROOT
 
 from phxqueue._workflows.errors import from_record, has_lost_class, to_record
 
-FIXTURE = json.loads((ROOT / "test/fixtures/release_0_6_0/python_values.json").read_bytes())
+FIXTURES = {
+    release: json.loads((ROOT / f"test/fixtures/release_{release}/python_values.json").read_bytes())
+    for release in ("0_6_0", "0_7_0")
+}
+
+
+def cases(part):
+    return [
+        pytest.param(name, value, id=f"{release}-{name}")
+        for release, fixture in FIXTURES.items()
+        for name, value in fixture[part].items()
+    ]
 
 
 def comparable(value):
@@ -19,14 +30,13 @@ def comparable(value):
     return type(value), (str(value), repr(vars(value))) if isinstance(value, Exception) else value
 
 
-@pytest.mark.parametrize("name", FIXTURE["pickles"])
-def test_a_released_pickle_loads(name):
-    assert comparable(pickle.loads(base64.b64decode(FIXTURE["pickles"][name]))) == comparable(VALUES[name])
+@pytest.mark.parametrize(("name", "pickled"), cases("pickles"))
+def test_a_released_pickle_loads(name, pickled):
+    assert comparable(pickle.loads(base64.b64decode(pickled))) == comparable(VALUES[name])
 
 
-@pytest.mark.parametrize("name", FIXTURE["records"])
-def test_an_error_has_its_released_record_and_gets_its_class_back(name):
-    record = FIXTURE["records"][name]
+@pytest.mark.parametrize(("name", "record"), cases("records"))
+def test_an_error_has_its_released_record_and_gets_its_class_back(name, record):
     assert to_record(ERRORS[name]) == record
     assert not has_lost_class(from_record("charge", record))
 
