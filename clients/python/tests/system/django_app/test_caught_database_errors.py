@@ -119,8 +119,13 @@ def test_only_a_handler_s_own_blocks_fail_in_a_test_case(admin, depth):
             Entry.objects.create(text=None)
 
 
+def create_in_bulk(entry):
+    # Django 6.1 opens a block, which the error then marks for a rollback, only if just some rows have ids.
+    Entry.objects.bulk_create([entry, Entry(text="without an id")])
+
+
 @pytest.mark.parametrize("outer", [nullcontext, transaction.atomic])
-@pytest.mark.parametrize("write", [Entry.save, lambda entry: Entry.objects.bulk_create([entry])])
+@pytest.mark.parametrize("write", [Entry.save, create_in_bulk])
 def test_a_caught_error_that_never_reaches_the_database_fails_the_block(admin, outer, write):
     def book(message):
         with outer(), transaction.atomic():
@@ -139,7 +144,7 @@ def test_a_handler_may_roll_back_to_its_own_savepoint(admin):
     @transaction.atomic
     def book(message):
         claim(message)
-        savepoint = transaction.savepoint()
+        savepoint = connection.savepoint()
         Entry.objects.create(text="trial")
         transaction.savepoint_rollback(savepoint)
         Entry.objects.create(text="booked")
