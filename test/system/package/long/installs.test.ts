@@ -34,7 +34,7 @@ async function serveAndUse(t: ExecutionContext, cwd: string, npm_args: string[],
 const NPX = ['exec', '--no', '--script-shell', 'bash', '--'];
 const npxServe = (t: ExecutionContext, project: string): Promise<string> =>
   serveAndUse(t, project, [...NPX, 'phxqueue', 'serve'], 'node_modules/.bin/phxqueue');
-const portableLines = (output: string): number => output.match(/^\{.*portable.*$/gm)?.length ?? 0;
+const portableLines = (output: string): number => output.match(/^\{.*TypeScript log engine.*$/gm)?.length ?? 0;
 const PORTABLE_LINES = nativeAvailable().available ? 0 : 1;
 
 installTest('a fresh clone starts, builds only once, and packs a tarball that works in an empty project', async (t) => {
