@@ -328,6 +328,9 @@ export class CatalogMaster {
       const ready = { ...current, state: EntryState.READY };
       this.#writer.write({ based_on: catalog.version, queue: ready, remove: is_deleting });
     });
+    // Clients cannot use a new queue until its newest change is installed too.
+    const newest = this.#catalog.get(queue.name);
+    if (newest?.state === EntryState.CREATING && newest.version > queue.version) await this.#finish(newest);
   }
 }
 
