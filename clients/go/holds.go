@@ -16,26 +16,27 @@ type holds struct {
 	receives gate
 
 	mu      monitor
-	pending map[holdKey]int
+	pending map[string]int // The number of unconfirmed holds of each tenant, and of the wholeGroup.
 }
 
-// holdKey names the tenant of a hold, or no tenant for a hold of the group.
-type holdKey struct{ scope, tenant string }
+// wholeGroup stands in place of a tenant for a hold of the group. A hold of a tenant never has an empty name.
+const wholeGroup = ""
 
 // begin notes a hold of the "tenant" or the "group" of a message. Call end once the cluster has answered.
 func (h *holds) begin(scope string, d *Delivery) (end func()) {
-	key := holdKey{scope: scope}
+	key := wholeGroup
 	if scope == "tenant" {
-		key.tenant = d.Tenant
+		key = d.Tenant
 	}
 	h.mu.update(func() {
 		if h.pending == nil {
-			h.pending = map[holdKey]int{}
+			h.pending = map[string]int{}
 		}
 		h.pending[key]++
 	})
 	return func() {
-		h.receives.shut()()
+		reopen := h.receives.shut()
+		reopen()
 		h.mu.update(func() {
 			if h.pending[key]--; h.pending[key] == 0 {
 				delete(h.pending, key)
@@ -52,7 +53,7 @@ func (h *holds) cover(d *Delivery) bool {
 }
 
 func (h *holds) coverLocked(d *Delivery) bool {
-	return h.pending[holdKey{scope: "group"}] > 0 || h.pending[holdKey{"tenant", d.Tenant}] > 0
+	return h.pending[wholeGroup] > 0 || h.pending[d.Tenant] > 0
 }
 
 // await waits for up to holdWait until no unconfirmed hold applies to the message.

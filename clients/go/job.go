@@ -75,7 +75,7 @@ func (j *job) run() {
 	j.handling.Store(true) // A stop from now on finds this job, and an earlier one is seen below.
 	aborted, lost := j.lease.state()
 	expired := time.Until(j.lease.at(j.lease.duration)) < 0
-	// A confirmation ends notHeld before it ends the cover, so one of the two shows the hold.
+	// A confirmation cancels notHeld and then forgets the hold. Checking in the opposite order cannot miss both.
 	held := w.holds.cover(j.Delivery) || j.notHeld.Err() != nil
 	if !aborted && !expired && !held && cmp.Or(err, lost, w.receiving.Err()) == nil {
 		j.handle()
