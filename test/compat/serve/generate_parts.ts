@@ -199,7 +199,6 @@ async function converseWithDigests({ call }: Recorder): Promise<void> {
 function sampleWithPartitions({ part }: Recorder): Exchange {
   const call = { reads_partitions: true, ...part('RECEIVE_RECORDS', { max: 3 }) };
   const reply = { id: call.id, status: 200, handle: 1, partitions: [0, 200, 0] };
-  const hexOf = (one: object): string => PARTS.encode({ parts: [one] }).toString('hex');
   return { call: hexOf(call), replies: [hexOf(reply)], is_sample: true };
 }
 
@@ -221,11 +220,15 @@ async function converseWithFilter({ call }: Recorder): Promise<void> {
   assert.doesNotMatch(JSON.stringify(await receive()), /"receipt"/);
 }
 
+/** Encodes parts as one WebSocket message, in hexadecimal. */
+function hexOf(...parts: object[]): string {
+  return PARTS.encode({ parts }).toString('hex');
+}
+
 /** Encodes a reply that offers channels, the credit that accepts them, and a delivery on one of them. */
 function sampleWithChannels({ part }: Recorder): Exchange {
   const subscription = part('SUBSCRIBE', { max: 8, request_id: 'w' });
   const { id } = subscription;
-  const hexOf = (...parts: object[]): string => PARTS.encode({ parts }).toString('hex');
   const call = hexOf(subscription, { id, kind: FrameKind.CREDIT, limit: 9, channels: 8 });
   const replies = [{ channels: 8 }, { channel: 3 }].map((own) => hexOf({ id, status: 200, continues: true, ...own }));
   return { call, replies, is_sample: true };
@@ -234,7 +237,6 @@ function sampleWithChannels({ part }: Recorder): Exchange {
 /** Records the calls of a worker with channels, and checks that they work with the release's node. */
 async function recordChannels(url: string, { part }: Recorder): Promise<void> {
   const { channelRequestIds } = await importModule<typeof Channels>(release, `${codecs}/stream_channels.js`);
-  const hexOf = (one: object): string => PARTS.encode({ parts: [one] }).toString('hex');
   const [max, offered] = [1_000, 8];
   const subscription = part('SUBSCRIBE', { max, request_id: 'w', repeated: false }, CHANNELS_QUEUE);
   const calls: ChannelCalls = {

@@ -1,6 +1,5 @@
 // Runs the calls of feature level 5, and the programs of examples/workflows, against a real node.
 import { createHash } from 'node:crypto';
-import { EventEmitter, once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import test, { type ExecutionContext } from 'ava';
 import { startApprovals } from '../../../examples/workflows/approval.js';
@@ -14,7 +13,7 @@ import { like } from '../../support/like.js';
 import { nodeInProcess } from '../../support/node.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { snippetsOf } from '../../system/guide/snippets.js';
-import { all, newName, open, range, readyBodies, SETTINGS } from '../client/fixture.js';
+import { all, gate, newName, open, range, readyBodies, SETTINGS } from '../client/fixture.js';
 
 const DAY_MS = 86_400_000;
 const PATIENT = { timeoutMs: TEST_TIMEOUT_MS };
@@ -264,11 +263,11 @@ test.serial('the saga cancels a first booking that its worker has not recorded',
   const dying = await open(t, url);
   const cancelled: string[] = [];
   const cancel = async (part: string) => void cancelled.push(part);
-  const agency = new EventEmitter();
-  const booked = once(agency, 'booked');
-  const book = () => new Promise<void>(() => agency.emit('booked'));
+  const booked = gate();
+  // The agency books, and its reply never comes.
+  const book = () => new Promise<void>(() => booked.open());
   const { id } = await (await startTrips(dying, { book, cancel })).send({ reference: 'lost' });
-  await booked;
+  await booked.opened;
   await dying.close({ timeoutMs: 0 });
   await client.queue('trips').abort(id);
   const trips = await startTrips(client, { book, cancel });

@@ -120,7 +120,7 @@ def test_only_a_handler_s_own_blocks_fail_in_a_test_case(admin, depth):
 
 
 def create_in_bulk(entry):
-    # Django 6.1 opens a block, which the error then marks for a rollback, only if just some rows have ids.
+    # The error must occur in an atomic block. Django 6.1 opens one only for a mix of rows with and without ids.
     Entry.objects.bulk_create([entry, Entry(text="without an id")])
 
 
