@@ -163,11 +163,16 @@ test('the sum of all references reads none of them, although their positions hav
 });
 
 test('a search by id skips a chunk whose ids are scattered, and does not look beyond its last position', (t) => {
-  const table = tableOf(CHUNK_REFS_MAX, (number) => refAt(number, { id: 10 * number }));
+  const table = tableOf(CHUNK_REFS_MAX, (number) => refAt(number, { id: 10 * (CHUNK_REFS_MAX + 1 - number) }));
   t.true(readsOf(() => table.firstWithId(15, 1)) < FEW_READS);
   // The first search builds the chunk's filter.
   table.withId(10);
   t.true(readsOf(() => table.withIds([15])) < FEW_READS);
+});
+
+test('a search by id reads few references of a chunk whose ids ascend', (t) => {
+  const table = tableOf(COUNT);
+  t.true(readsOf(() => t.deepEqual(positionsOf(table.withId(COUNT - 1)), [COUNT - 1])) < FEW_READS);
 });
 
 test('the sum of a whole chunk without gaps needs no reads', (t) => {

@@ -21,8 +21,8 @@ function linksOf(chunk: RefChunk, index: number): number[] {
 test('a chunk rules out the ids beyond its bounds, and needs no filter while those are narrow', (t) => {
   const chunk = chunkOf(4);
   t.deepEqual(
-    [9, 10, 40, 41].map((id) => chunk.mayHaveId(id)),
-    [false, true, true, false],
+    [9, 10, 15, 40, 41].map((id) => chunk.indexOfId(id)),
+    [-1, 0, -1, 3, -1],
   );
   t.is(chunk.memory_bytes, 4 * REF_BYTES);
 });
@@ -30,9 +30,21 @@ test('a chunk rules out the ids beyond its bounds, and needs no filter while tho
 test('a chunk with scattered ids finds an id that was added after a search', (t) => {
   const chunk = chunkOf(1);
   chunk.insert(1, refAt(20, { id: 1_000_000 }));
-  t.false(chunk.mayHaveId(500));
-  chunk.insert(2, refAt(30, { id: 500 }));
-  t.true(chunk.mayHaveId(500));
+  chunk.insert(2, refAt(30, { id: 700 }));
+  t.is(chunk.indexOfId(500), -1);
+  chunk.insert(3, refAt(40, { id: 500 }));
+  t.is(chunk.indexOfId(500), 3);
+});
+
+test('a chunk finds its ids after one was put before lower ones, and each copy of a repeated id', (t) => {
+  const [inserted, repeated] = [chunkOf(4), chunkOf(4)];
+  inserted.insert(0, refAt(5, { id: 50 }));
+  t.is(inserted.indexOfId(50), 0);
+  repeated.insert(4, refAt(50, { id: 40 }));
+  t.deepEqual(
+    [0, 4, 5].map((from) => repeated.indexOfId(40, from)),
+    [3, 4, -1],
+  );
 });
 
 test('the first instance of a chunk follows each kind of change', (t) => {

@@ -320,10 +320,8 @@ export class MessageTable implements Relocatable {
   withId(id: number): MessageRef[] {
     const found: MessageRef[] = [];
     for (const chunk of this.#chunks) {
-      if (!chunk.mayHaveId(id)) continue;
-      for (let index = 0; index < chunk.count; index += 1) {
-        if (chunk.field(index, RefField.id) === id) found.push(chunk.at(index));
-      }
+      for (let index = chunk.indexOfId(id); index >= 0; index = chunk.indexOfId(id, index + 1))
+        found.push(chunk.at(index));
     }
     return found;
   }
@@ -334,10 +332,8 @@ export class MessageTable implements Relocatable {
     if (usual?.id === id) return usual;
     for (const chunk of this.#chunks) {
       if (chunk.field(0, RefField.position) >= before) break;
-      if (!chunk.mayHaveId(id)) continue;
-      for (let index = 0; index < chunk.count && chunk.field(index, RefField.position) < before; index += 1) {
-        if (chunk.field(index, RefField.id) === id) return chunk.at(index);
-      }
+      const index = chunk.indexOfId(id);
+      if (index >= 0) return chunk.field(index, RefField.position) < before ? chunk.at(index) : undefined;
     }
     return undefined;
   }

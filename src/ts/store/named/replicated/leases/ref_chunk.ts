@@ -1,3 +1,4 @@
+import { lowerBound } from '../../../../common/binary_search.js';
 import { BloomFilter } from './collections/bloom_filter.js';
 import { type MessageRef, MessageSum, REF_BYTES, RefField, readRef, withKind, writeRef } from './message_ref.js';
 
@@ -24,6 +25,8 @@ export class RefChunk {
   id_max = 0;
   /** Built by the first search in a chunk whose ids are scattered, and dropped when a reference is added. */
   #id_filter: BloomFilter | null = null;
+  /** Whether each reference has a higher id than the one before it. Only delays and redrives end that. */
+  #ids_ascend = true;
   #refs: DataView;
   #lanes: DataView | null = null;
   #kinds: DataView | null = null;
@@ -54,7 +57,7 @@ export class RefChunk {
     chunk.#kinds = copyUnlessZero(kinds);
     for (let index = 0; index < chunk.#capacity; index += 1) {
       chunk.sum.addEncoded(chunk.#refs, index * REF_BYTES);
-      chunk.#noteId(chunk.field(index, RefField.id));
+      chunk.#noteId(chunk.field(index, RefField.id), true);
       chunk.#noteInstance(chunk.field(index, RefField.instance));
     }
     return chunk;
@@ -85,16 +88,16 @@ export class RefChunk {
     return this.first_instance < end && this.#last_instance >= from;
   }
 
-  /** Returns false if no reference has this id, and usually true only if one has it. */
-  mayHaveId(id: number): boolean {
-    if (id < this.id_min || id > this.id_max) return false;
-    // Few chunks with such narrow bounds can contain the same id, so they need no filter.
-    if (this.id_max - this.id_min < 2 * CHUNK_REFS_MAX) return true;
-    if (this.#id_filter === null) {
-      this.#id_filter = new BloomFilter(this.count);
-      for (let index = 0; index < this.count; index += 1) this.#id_filter.add(this.field(index, RefField.id));
+  /** The index of the first reference from `from` on that has this id, or -1. */
+  indexOfId(id: number, from = 0): number {
+    if (id < this.id_min || id > this.id_max) return -1;
+    if (this.#ids_ascend) {
+      const index = lowerBound(from, this.count, (at) => this.field(at, RefField.id) < id);
+      return index < this.count && this.field(index, RefField.id) === id ? index : -1;
     }
-    return this.#id_filter.mayHave(id);
+    if (!this.#mayHaveId(id)) return -1;
+    for (let index = from; index < this.count; index += 1) if (this.field(index, RefField.id) === id) return index;
+    return -1;
   }
 
   /** The index of a position if the chunk has no gap before it, which is usual. Otherwise -1. */
@@ -160,7 +163,7 @@ export class RefChunk {
     this.#kinds?.setInt32(row * KIND_BYTES, ref.kind_hash ?? 0, true);
     if (this.#links !== null) this.#links[row * LINKS + Link.previous] = this.#links[row * LINKS + Link.next] = 0;
     this.sum.add(ref);
-    this.#noteId(ref.id);
+    this.#noteId(ref.id, index === count);
     this.#noteInstance(ref.instance);
     if (count + 1 === CHUNK_REFS_MAX) this.#dropUnusedLinks();
   }
@@ -250,7 +253,19 @@ export class RefChunk {
     return new Uint8Array(buffer, this.#start * row_bytes, this.count * row_bytes);
   }
 
-  #noteId(id: number): void {
+  /** Returns false if no reference has this id, and usually true only if one has it. */
+  #mayHaveId(id: number): boolean {
+    // Few chunks with such narrow bounds can contain the same id, so they need no filter.
+    if (this.id_max - this.id_min < 2 * CHUNK_REFS_MAX) return true;
+    if (this.#id_filter === null) {
+      this.#id_filter = new BloomFilter(this.count);
+      for (let index = 0; index < this.count; index += 1) this.#id_filter.add(this.field(index, RefField.id));
+    }
+    return this.#id_filter.mayHave(id);
+  }
+
+  #noteId(id: number, is_last: boolean): void {
+    this.#ids_ascend &&= is_last && id > this.id_max;
     this.id_min = Math.min(this.id_min, id);
     this.id_max = Math.max(this.id_max, id);
     this.#id_filter = null;
