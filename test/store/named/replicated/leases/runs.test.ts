@@ -54,6 +54,19 @@ test('runs cross the chunks of the table, the pages of the bitmaps and the entri
   t.is(queue.drain().length, 4_500);
 });
 
+test('a run marks what each filter skips as its single messages do', (t) => {
+  const groups = [['a'], ['a', 'b'], ['d']].map((kinds, index) => ({ group_id: index + 1, kinds }));
+  const queue = new TestQueue({}, groups, new ComparedReplica());
+  const kinds = ['a', 'b', 'c', '', 'a'];
+  for (let sends = 0; sends < 5; sends += 1)
+    queue.send(batchOf(180).flatMap(({ body }) => kinds.map((kind) => ({ body, kind, key: kind }))));
+  t.deepEqual(
+    groups.map(({ group_id }) => queue.partition.laneGroup(group_id).waiting.count),
+    [1_800, 2_700, 0],
+  );
+  t.is(queue.partition.unmatched, 1_800);
+});
+
 test('a run ends where the reply is full', (t) => {
   const queue = comparedQueue();
   queue.send(batchOf(5, () => ({ body: 'x'.repeat(BATCH_BYTES_MAX / 4) })));

@@ -347,12 +347,13 @@ export class Partition implements MessageSource {
   /** Like `makeReady`, for new messages that have the time of the current command. Requires `allows_runs`. */
   makeRunReady(run: MessageRun, wall_ms: number): void {
     const { shared } = this;
-    if (shared === null || this.has_filters || shared.is_behind || wall_ms < this.messages.newest_ms) {
+    if (shared === null || shared.is_behind || wall_ms < this.messages.newest_ms) {
       for (const ref of run.refs) this.makeReady(ref);
-      return;
+    } else if (this.has_filters) this.#makeRunReadyForSome(run, shared);
+    else {
+      shared.appendRun(run);
+      for (const { ledger } of shared.groups) ledger.entered.merge(run.sum);
     }
-    shared.appendRun(run);
-    for (const { ledger } of shared.groups) ledger.entered.merge(run.sum);
   }
 
   /** Makes some of the delayed messages that are due ready, in the order of their due times. */
@@ -610,6 +611,25 @@ export class Partition implements MessageSource {
       this.useControl().of(group).gaps.add(ref.position);
     }
     if (takers.length + purgers.length === 0) this.unmatched += 1;
+  }
+
+  /** Marks the whole run as skipped first, so that a message costs only the groups that take it. */
+  #makeRunReadyForSome({ refs, first, last }: MessageRun, shared: SharedBacklog): void {
+    for (const { outcomes } of shared.groups) outcomes.bulk.skipped.addRange(first, last);
+    const takers_of_kind = new Map<number | undefined, LaneGroup[]>();
+    for (const ref of refs) {
+      let takers = takers_of_kind.get(ref.kind_hash);
+      if (takers === undefined) {
+        takers = shared.groups.filter((group) => group.accepts(ref));
+        takers_of_kind.set(ref.kind_hash, takers);
+      }
+      for (const { outcomes, ledger } of takers) {
+        outcomes.bulk.skipped.delete(ref.position);
+        ledger.entered.add(ref);
+      }
+      shared.append(ref, takers);
+      if (takers.length === 0) this.unmatched += 1;
+    }
   }
 
   /** Discards the delayed messages that pass a group's filter, and returns their number. */
