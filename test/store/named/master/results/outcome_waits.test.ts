@@ -10,6 +10,8 @@ import { REPLACEABLE, startJobs } from './fixture.js';
 
 /** The time for which a master watches a message after its last caller has left, and the interval of its sweeps. */
 const [LINGER_MS, SWEEP_MS] = [5_000, 1_000];
+/** The interval at which a master compares the tags of followers. */
+const COMPARE_MS = 250;
 
 /** The outcome in a reply, or "open" if the time was up. */
 function describe({ messages: [first] }: MessagesResponse): string {
@@ -151,6 +153,49 @@ test('a command that settles nothing does not look up a message that an earlier 
   };
   await send('other');
   t.deepEqual(looked_up, []);
+});
+
+/** Follows message 1 from its present status. The result resolves to whether the wait ends within a time. */
+async function follow({ call, begin, clock }: World) {
+  const { messages } = await call('AwaitMessage', { id: 1, wait_ms: 1, follows: true });
+  const changed_from = messages[0]?.details?.status_tag;
+  let has_ended = false;
+  const note = (): void => {
+    has_ended = true;
+  };
+  void begin('AwaitMessage', { id: 1, wait_ms: 60_000, follows: true, changed_from }).then(note, note);
+  return (within_ms: number) => clock.pass(within_ms, () => has_ended).then(() => has_ended);
+}
+
+test('a follower learns of each lease and each progress in the next round of comparisons', async (t) => {
+  const world = await start(t);
+  await world.send('job');
+  let endsWithin = await follow(world);
+  t.false(await endsWithin(2 * COMPARE_MS));
+  await world.receive();
+  t.true(await endsWithin(COMPARE_MS));
+  const group = world.store.partition('jobs').laneGroup(1);
+  for (const progress of ['a third', 'two thirds']) {
+    endsWithin = await follow(world);
+    world.store.queues.context.holders.reported(group, 1, group.unsettled.get(1)?.lease ?? 0, progress);
+    t.true(await endsWithin(COMPARE_MS));
+  }
+});
+
+test('a quiet queue compares the tags of its followers only every two seconds', async (t) => {
+  const world = await start(t);
+  await world.send('job');
+  const endsWithin = await follow(world);
+  await endsWithin(COMPARE_MS / 2);
+  const { messages } = world.store.partition('jobs');
+  const withId = messages.withId.bind(messages);
+  let comparisons = 0;
+  messages.withId = (id) => {
+    comparisons += 1;
+    return withId(id);
+  };
+  t.false(await endsWithin(4_000));
+  t.is(comparisons, 2);
 });
 
 /** The master watches as many messages without a caller as it may: those from 1 to 6. Message 7 waits too. */

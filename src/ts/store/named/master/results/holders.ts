@@ -32,6 +32,8 @@ interface Progress {
  * so a failover loses it.
  */
 export class Holders {
+  /** Rises with each report of a progress or a step. */
+  report_count = 0;
   /** In ascending order. */
   readonly #ranges = new WeakMap<LeaseGroup, Range[]>();
   /** By the `#keyOf` of the lease, oldest report first. A message has at most one. */
@@ -95,6 +97,7 @@ export class Holders {
   }
 
   #put(group: LeaseGroup, id: number, lease: number, news: Partial<Pick<Progress, 'text' | 'step'>>): void {
+    this.report_count += 1;
     const keys = { lease: this.#keyOf(group, lease), id: this.#keyOf(group, id) };
     const earlier = this.#by_id.get(keys.id);
     if (earlier !== undefined) this.#forget(earlier);

@@ -15,6 +15,8 @@ const LINGER_MS = 5_000;
 const WAITS_SHARE = 1.5;
 /** How often the statuses that callers follow are compared with their tags. A faster change may go unseen. */
 const COMPARE_MS = 250;
+/** Without a command or a report, time alone can change what a message waits for. Every so many rounds look for that. */
+const ROUNDS_PER_FULL_ROUND = 8;
 const COMPARISONS_PER_TURN_MAX = 100;
 
 type Ending = readonly Report[] | QueueError;
@@ -43,6 +45,8 @@ interface WatchedGroup {
   readonly messages: Map<number, Watched>;
   /** The messages that the current command has settled. */
   readonly settled: Set<number>;
+  /** Whether the queue has applied a command since the last comparison. */
+  has_changed: boolean;
 }
 
 /** The AwaitMessage method: long polls that end when a group has an outcome for a message, or when the message is gone. */
@@ -54,6 +58,9 @@ export class OutcomeWaits {
   #count = 0;
   /** The waits that have a tag. */
   #followers = 0;
+  #rounds = 0;
+  /** The `report_count` of the holders when the last round began. */
+  #report_count = 0;
   #is_closed = false;
   #cancelComparison: (() => void) | undefined;
 
@@ -107,6 +114,7 @@ export class OutcomeWaits {
     for (const watched of this.#queues.get(queue_uid)?.values() ?? []) {
       const { target, group, messages, settled } = watched;
       const partition = this.#context.find(target);
+      watched.has_changed = true;
       if (partition === undefined)
         this.#endAll(
           watched,
@@ -169,7 +177,14 @@ export class OutcomeWaits {
 
   /** Ends the waits of the callers whose tags are out of date. It yields after each followed message. */
   *#compareTags(): Generator<void> {
-    for (const { target, messages } of [...this.#queues.values()].flatMap((groups) => [...groups.values()])) {
+    const { report_count } = this.#context.holders;
+    this.#rounds += 1;
+    const is_full = report_count !== this.#report_count || this.#rounds % ROUNDS_PER_FULL_ROUND === 0;
+    this.#report_count = report_count;
+    for (const watched of [...this.#queues.values()].flatMap((groups) => [...groups.values()])) {
+      if (!is_full && !watched.has_changed) continue;
+      watched.has_changed = false;
+      const { target, messages } = watched;
       for (const [id, { callers }] of messages) {
         const followers = [...callers].filter(([, known_tag]) => known_tag !== undefined);
         if (followers.length === 0) continue;
@@ -246,7 +261,7 @@ export class OutcomeWaits {
 
   #watch(target: QueueTarget, group: LaneGroup): WatchedGroup {
     const groups = this.#queues.get(target.queue_uid) ?? new Map<LaneGroup, WatchedGroup>();
-    const watched = groups.get(group) ?? { target, group, messages: new Map(), settled: new Set() };
+    const watched = groups.get(group) ?? { target, group, messages: new Map(), settled: new Set(), has_changed: false };
     this.#queues.set(target.queue_uid, groups.set(group, watched));
     group.onSettled ??= this.#noteSettled.bind(this, watched);
     return watched;
