@@ -9,7 +9,7 @@ import { QueueLink, type ReceiveRequest, releaseAll } from './link.js';
 import type { CallName } from './transport/calls.js';
 import { MissingUrlTransport, missingUrlError } from './transport/missing_url.js';
 import type { RequestOptions } from './transport/request.js';
-import { PollSlots } from './transport/slots.js';
+import { FOLLOW_POLLS_MAX, PollSlots } from './transport/slots.js';
 import type { Transport } from './transport/transport.js';
 import { ConditionVariable, onAbort } from './waiting.js';
 import { Isolation } from './working/isolation.js';
@@ -65,6 +65,7 @@ export class Session {
   #received: Received[] = [];
   #received_cleanup_at = 0;
   readonly #poll_slots = new PollSlots();
+  readonly #follow_slots = new PollSlots(FOLLOW_POLLS_MAX);
   #requests = 0;
   #closing: Promise<void> | undefined;
   #is_closed = false;
@@ -176,8 +177,9 @@ export class Session {
     controller: AbortController,
     until_ms: number,
   ): Promise<Reply> {
-    const longestPauseMs = (): number => this.#poll_slots.longestPauseMs(until_ms);
-    return this.#poll_slots.run(until_ms, controller.signal, (may_wait) => {
+    const slots = 'changed_from' in (options.query ?? {}) ? this.#follow_slots : this.#poll_slots;
+    const longestPauseMs = (): number => slots.longestPauseMs(until_ms);
+    return slots.run(until_ms, controller.signal, (may_wait) => {
       // With 0, a server would not check that the group exists.
       const query = { ...options.query, wait_ms: may_wait ? POLL_MS : 1 };
       // A burst of requests reaches the server late. Giving up on them early would only add their repetitions to it.

@@ -10,7 +10,7 @@ import { Transport } from '../../../src/ts/sdk/transport/transport.js';
 import { like } from '../../support/like.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
 import { fakeServer, type Seen } from './fake_server.js';
-import { gate, open, range } from './fixture.js';
+import { all, gate, open, range } from './fixture.js';
 
 const PATIENT = { timeoutMs: TEST_TIMEOUT_MS, failoverMs: TEST_TIMEOUT_MS };
 
@@ -28,6 +28,20 @@ test.serial('calls beyond the limit of long polls get their outcomes, and end wi
   await result('done');
   t.deepEqual(await client.queue('jobs').receive({ waitMs: 100 }), []);
   t.is(server.seen.filter(isLong).length, POLLS_MAX);
+  await client.close();
+  await Promise.all(ends);
+});
+
+test.serial('followers have long polls of their own, and leave those of results free', async (t) => {
+  const isLong = ({ path }: Seen): boolean => path.includes('wait_ms=10000');
+  const server = await fakeServer(t, (request) =>
+    isLong(request) ? 'hang' : { body: { queues: [], group: 'default', state: 'ready', status_tag: 'tag' } },
+  );
+  const client = await open(t, server.url);
+  const queue = client.queue('jobs');
+  const feeds = range(POLLS_MAX + 5).map((id) => all(queue.follow(`m${id}`)));
+  const ends = [...feeds, queue.result('slow')].map((call) => t.throwsAsync<Error>(call, { code: 'closed' }));
+  await until('each call has a long poll', () => server.seen.filter(isLong).length >= ends.length);
   await client.close();
   await Promise.all(ends);
 });

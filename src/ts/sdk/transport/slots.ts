@@ -6,6 +6,8 @@ import { pause } from '../waiting.js';
 export const REQUESTS_MAX = 128;
 /** The most long polls of a client's waiting calls. */
 export const POLLS_MAX = 256;
+/** The most long polls of `follow`. A web server has one for each open page, and already a connection to each. */
+export const FOLLOW_POLLS_MAX = 1_024;
 /** The pause before a check: the shortest, and its growth with each waiting caller, which limits the servers' load. */
 const CHECK_MS_MIN = 50;
 const CHECK_MS_PER_CALLER = 5;
@@ -90,8 +92,12 @@ export class RequestSlots {
 
 /** The slots of the calls that wait, such as `result`. */
 export class PollSlots {
-  readonly #slots = new Slots(POLLS_MAX);
+  readonly #slots: Slots;
   #callers = 0;
+
+  constructor(count = POLLS_MAX) {
+    this.#slots = new Slots(count);
+  }
 
   /**
    * How far the pauses between the retries of a call that waits until a time may grow. Each retry opens a connection, so
