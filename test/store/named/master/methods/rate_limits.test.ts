@@ -71,3 +71,20 @@ test('a partition that has not yet learnt of the end of a rate limit gets all to
   const { call } = await startMaster(t);
   t.deepEqual(await call('TakeRate', { wanted: 50 }), { granted: 50, wait_ms: 0 });
 });
+
+test('a subscription gets its share at whichever reading of the clock the wait for tokens ends', async (t) => {
+  for (let reading = 1; reading <= 10; reading += 1) {
+    const { store, clock, target, send, receive } = await startMaster(t, { rate_per_s: 10 });
+    await send(...new Array<string>(20).fill('job'));
+    await receive();
+    const monotonic_ms = clock.monotonic_ms.bind(clock);
+    let readings = 0;
+    clock.monotonic_ms = () => monotonic_ms() + (++readings >= reading ? 200 : 0);
+    let count = 0;
+    store.queues.watches.waitForShare(target, { credit: 1, per_key: 1 }, monotonic_ms(), (share) => {
+      count = share?.count ?? 0;
+    });
+    clock.advanceSync(200);
+    t.is(count, 1, `reading ${reading}`);
+  }
+});

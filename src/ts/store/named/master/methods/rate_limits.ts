@@ -65,6 +65,11 @@ export class RateLimits {
     return Math.max(0, allowance.throttled_until_ms - this.#now_ms());
   }
 
+  /** When a group's last wait for tokens ends or has ended, by the monotonic clock. It is 0 if there was none. */
+  throttledUntilMs(group: LeaseGroup): number {
+    return group.settings.rate_per_s === 0 ? 0 : (this.#allowances.get(group)?.throttled_until_ms ?? 0);
+  }
+
   /** Takes up to `wanted` tokens for a group of a partition, and resolves to their number. */
   async take(partition: Partition, group: LeaseGroup, wanted: number): Promise<number> {
     const allowance = this.#allowanceOf(group);

@@ -278,7 +278,8 @@ export class Watches {
   #serve(line: Line): void {
     if (line.has_turn) return;
     const { queue_uid, group_id, waiters } = line;
-    if (line.returning_until_ms > 0 && line.returning_until_ms <= this.#now()) line.returning_until_ms = 0;
+    const began_ms = this.#now();
+    if (line.returning_until_ms <= began_ms) line.returning_until_ms = 0;
     /** The partitions that have nothing for subscriptions, and the counts that watches are told. */
     const [exhausted, reported] = [new Set<number>(), new Map<number, number>()];
     // A subscription also leaves messages to the idle workers for which the watches stand.
@@ -310,12 +311,14 @@ export class Watches {
     this.#removeIfIdle(line);
     const is_holding = line.returning_until_ms > 0;
     if (line.has_turn || (waiters.length === 0 && !is_holding)) return;
-    let throttled_ms = is_holding ? Math.max(1, line.returning_until_ms - this.#now()) : Number.POSITIVE_INFINITY;
+    let resume_ms = is_holding ? line.returning_until_ms : Number.POSITIVE_INFINITY;
     for (const queue_id of [...exhausted, ...reported.keys()]) {
       const group = this.#context.find({ queue_uid, queue_id })?.groups.get(group_id);
-      throttled_ms = Math.min(throttled_ms, (group && this.#rates.throttledMs(group)) || throttled_ms);
+      const until_ms = group === undefined ? 0 : this.#rates.throttledUntilMs(group);
+      // A wait for tokens that has ended during the loop above may have turned a waiter away, so it needs the timer too.
+      if (until_ms > began_ms) resume_ms = Math.min(resume_ms, until_ms);
     }
-    if (throttled_ms < Number.POSITIVE_INFINITY) this.#resumeAfter(line, Math.ceil(throttled_ms));
+    if (resume_ms < Number.POSITIVE_INFINITY) this.#resumeAfter(line, Math.max(1, Math.ceil(resume_ms - this.#now())));
   }
 
   /**
