@@ -1,20 +1,20 @@
-/** Every route that reads, on a node of 1 GiB with as many groups as it admits. The cap needs `prlimit`, from Linux. */
+/** Every route that reads, on a node of 1 GiB with as many groups as it admits. */
 // This file needs the shipped programs, because it measures their memory.
-import { execFileSync, spawnSync } from 'node:child_process';
+
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { type ClientRequest, request as httpRequest, type IncomingMessage } from 'node:http';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import type { ServeProcess } from '../../../../harness/serve_cluster.js';
 import { type Client, connect } from '../../../../src/ts/index.js';
 import { GROUPS_MAX } from '../../../../src/ts/protocol/queues/limits.js';
 import { request } from '../../../serve/fixture.js';
 import { like } from '../../../support/like.js';
+import { capMemory, cappedTest } from '../../../support/memory_cap.js';
 import { startCluster } from '../../../support/processes.js';
 import { TEST_TIMEOUT_MS } from '../../../support/waiting.js';
 import { useOtherQueue } from '../large_calls.js';
 
-const slow = spawnSync('prlimit', ['--version']).status === 0 ? test.serial : test.serial.skip;
 const GROUPS = Array.from({ length: GROUPS_MAX }, (_, at) => `service-${at}`);
 /** More than the node admits. */
 const QUEUES_MAX = 2_000;
@@ -121,32 +121,35 @@ function peakMib({ pid }: ServeProcess): number {
   return Math.round(Number(/VmHWM:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]) / 1024);
 }
 
-slow('a full node answers ten requests at once on every route that reads, also beside slow readers', async (t) => {
-  t.timeout(10 * TEST_TIMEOUT_MS);
-  const node = (await startCluster(t, { args: ['--memory', '1GiB'] })).node(0);
-  execFileSync('prlimit', [`--pid=${node.pid}`, '--core=0', `--data=${2 ** 30}`]);
-  const client = await connect(node.url, { timeoutMs: TEST_TIMEOUT_MS });
-  t.teardown(() => client.close());
-  await client.createQueue('other');
-  await crowd(node, client);
-  const groups = await fillWithGroups(client);
-  t.true(groups > 20_000 && groups < QUEUES_MAX * GROUPS.length, `${groups} groups`);
-  t.log(`${groups} groups; peak ${peakMib(node)} MiB`);
+cappedTest(
+  'a full node answers ten requests at once on every route that reads, also beside slow readers',
+  async (t) => {
+    t.timeout(10 * TEST_TIMEOUT_MS);
+    const node = (await startCluster(t, { args: ['--memory', '1GiB'] })).node(0);
+    capMemory(node, 2 ** 30);
+    const client = await connect(node.url, { timeoutMs: TEST_TIMEOUT_MS });
+    t.teardown(() => client.close());
+    await client.createQueue('other');
+    await crowd(node, client);
+    const groups = await fillWithGroups(client);
+    t.true(groups > 20_000 && groups < QUEUES_MAX * GROUPS.length, `${groups} groups`);
+    t.log(`${groups} groups; peak ${peakMib(node)} MiB`);
 
-  const reads = [...(await readsOf(node)), SQS_LIST];
-  for (const read of reads) await readAtOnce(t, node, read);
+    const reads = [...(await readsOf(node)), SQS_LIST];
+    for (const read of reads) await readAtOnce(t, node, read);
 
-  const unread = ['/metrics', '/v1/queues?limit=1000'].flatMap((path) =>
-    Array.from({ length: SLOW_READERS }, () => begin(node, { path }).on('error', () => undefined)),
-  );
-  await Promise.all(unread.map((each) => once(each, 'response')));
-  like(t, await readAll(node, { path: '/metrics' }), { status: 200 });
-  await useOtherQueue(t, node);
-  t.log(`beside slow readers: peak ${peakMib(node)} MiB`);
-  for (const each of unread) each.destroy();
-  await useOtherQueue(t, node);
-  t.deepEqual(
-    node.output.filter((line) => line.includes('"level":"error"')),
-    [],
-  );
-});
+    const unread = ['/metrics', '/v1/queues?limit=1000'].flatMap((path) =>
+      Array.from({ length: SLOW_READERS }, () => begin(node, { path }).on('error', () => undefined)),
+    );
+    await Promise.all(unread.map((each) => once(each, 'response')));
+    like(t, await readAll(node, { path: '/metrics' }), { status: 200 });
+    await useOtherQueue(t, node);
+    t.log(`beside slow readers: peak ${peakMib(node)} MiB`);
+    for (const each of unread) each.destroy();
+    await useOtherQueue(t, node);
+    t.deepEqual(
+      node.output.filter((line) => line.includes('"level":"error"')),
+      [],
+    );
+  },
+);

@@ -1,17 +1,18 @@
 /**
- * Valid requests that are large or many, against real nodes with a memory cap. The cap needs `prlimit`, from Linux.
+ * Valid requests that are large or many, against real nodes with a memory cap.
  * A node that gets little CPU time reaches the gateway's time limits, so this file needs an idle machine.
  */
 // This file needs the shipped programs, because it measures their memory.
-import { execFileSync, spawnSync } from 'node:child_process';
+
 import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import type { ServeProcess } from '../../../../harness/serve_cluster.js';
 import { STREAM_JSON_BYTES_MAX } from '../../../../src/ts/common/stream/stream_frames.js';
 import { openStream, openStream2 } from '../../../gateway/stream/fixture.js';
 import { request } from '../../../serve/fixture.js';
 import { like } from '../../../support/like.js';
+import { capMemory, cappedTest } from '../../../support/memory_cap.js';
 import { startCluster } from '../../../support/processes.js';
 import { IS_SOAK } from '../../../support/tiers.js';
 import { until } from '../../../support/waiting.js';
@@ -33,13 +34,11 @@ import {
 import { RECORD_BATCHES, sendOnHandle } from '../large_records.js';
 
 const CAP_BYTES = 1024 * MIB;
-const HAS_PRLIMIT = spawnSync('prlimit', ['--version']).status === 0;
-const slow = HAS_PRLIMIT ? test.serial : test.serial.skip;
 
 /** Starts capped nodes with the queues `large` and `other`. */
 async function startNodes(t: ExecutionContext, count = 1): Promise<ServeProcess[]> {
   const { nodes } = await startCluster(t, { nodes: count });
-  for (const { pid } of nodes) execFileSync('prlimit', [`--pid=${pid}`, '--core=0', `--data=${CAP_BYTES}`]);
+  for (const node of nodes) capMemory(node, CAP_BYTES);
   for (const name of ['large', 'other']) await request(nodes, 'PUT', `/v1/queues/${name}`, { lease_ms: 600_000 });
   return nodes;
 }
@@ -78,13 +77,16 @@ async function countsOf(nodes: ServeProcess[]) {
   return request<{ sent: number; groups: [{ in_flight: number }] }>(nodes, 'GET', '/v1/queues/large');
 }
 
-slow('40 senders of the largest batches get confirmations or 429, and a refused batch is not stored', async (t) => {
-  const nodes = await startNodes(t);
-  const confirmed = await flood(t, nodes, [largestBatch()], 40);
-  t.is((await countsOf(nodes)).sent, 8 * confirmed);
-});
+cappedTest(
+  '40 senders of the largest batches get confirmations or 429, and a refused batch is not stored',
+  async (t) => {
+    const nodes = await startNodes(t);
+    const confirmed = await flood(t, nodes, [largestBatch()], 40);
+    t.is((await countsOf(nodes)).sent, 8 * confirmed);
+  },
+);
 
-slow('a node survives senders that repeat the largest batches to many queues', async (t) => {
+cappedTest('a node survives senders that repeat the largest batches to many queues', async (t) => {
   const nodes = await startNodes(t);
   const names = Array.from({ length: 10 }, (_, at) => `large-${at}`);
   for (const name of names) await request(nodes, 'PUT', `/v1/queues/${name}`, {});
@@ -99,25 +101,25 @@ const SENDS: Readonly<Record<string, () => [call: Call, clients: number]>> = {
   'SQS messages': () => [sqs('SendMessage', { MessageBody: '"'.repeat(MIB) }), 400],
 };
 for (const [name, make] of Object.entries(SENDS)) {
-  slow(`a node survives many senders of ${name}`, async (t) => {
+  cappedTest(`a node survives many senders of ${name}`, async (t) => {
     const [each, clients] = make();
     await flood(t, await startNodes(t), [each], clients, IS_SOAK ? 2 : 1);
   });
 }
 
-slow('a node survives many large receives and listings', async (t) => {
+cappedTest('a node survives many large receives and listings', async (t) => {
   const nodes = await startNodes(t);
   await fill(nodes, largestBatch(), 50);
   await flood(t, nodes, [LIST, RECEIVE, sqs('ReceiveMessage', { MaxNumberOfMessages: 10 })], 150, 1);
 });
 
-slow('a node survives receives and listings of messages with tiny headers', async (t) => {
+cappedTest('a node survives receives and listings of messages with tiny headers', async (t) => {
   const nodes = await startNodes(t);
   await fill(nodes, headerBatch(), 20);
   await flood(t, nodes, [LIST, RECEIVE], 8, 1);
 });
 
-slow(
+cappedTest(
   'clients that read no replies hold only the share of their queue, and refused receives cost no attempt',
   async (t) => {
     const nodes = await startNodes(t);
@@ -135,13 +137,13 @@ slow(
   },
 );
 
-slow('three nodes survive the largest sends, receives and listings through all of them', async (t) => {
+cappedTest('three nodes survive the largest sends, receives and listings through all of them', async (t) => {
   const nodes = await startNodes(t, 3);
   await flood(t, nodes, [largestBatch()], 120, IS_SOAK ? 3 : 2);
   await flood(t, nodes, [LIST, RECEIVE], 120, 1);
 });
 
-slow('three nodes survive the largest sends on handles, and store no refused one', async (t) => {
+cappedTest('three nodes survive the largest sends on handles, and store no refused one', async (t) => {
   const nodes = await startNodes(t, 3);
   const messages = { stored: 0, dropped: 0, unavailable: 0, overloaded: 0, unknown: 0 };
   const run = async (_: unknown, at: number): Promise<void> => {
@@ -165,7 +167,7 @@ slow('three nodes survive the largest sends on handles, and store no refused one
   t.true(sent >= messages.stored && sent <= messages.stored + messages.unknown, `${sent} are stored`);
 });
 
-slow('a node survives lasting subscriptions that wait or read nothing, and serves another queue', async (t) => {
+cappedTest('a node survives lasting subscriptions that wait or read nothing, and serves another queue', async (t) => {
   const nodes = await startNodes(t);
   const [node] = nodes as [ServeProcess];
   await request(nodes, 'PUT', '/v1/queues/empty', {});
@@ -217,7 +219,7 @@ async function sendMany(t: ExecutionContext, count: number, messageOf: (number: 
 /** With either number, the last message has no delay. */
 const REPLACEMENTS = IS_SOAK ? 1_000_000 : 250_000;
 
-slow(`a node takes ${REPLACEMENTS} replacements of one dedup_id, and delivers the last`, async (t) => {
+cappedTest(`a node takes ${REPLACEMENTS} replacements of one dedup_id, and delivers the last`, async (t) => {
   const { nodes, confirmed } = await sendMany(t, REPLACEMENTS, (number) => {
     const delay_ms = number % 3 === 1 ? 3_600_000 : 0;
     return { body: `${number}`, key: 'k', dedup_id: 'd', dedup_mode: 'replace', delay_ms };
@@ -227,7 +229,7 @@ slow(`a node takes ${REPLACEMENTS} replacements of one dedup_id, and delivers th
   like(t, await request(nodes, 'POST', RECEIVE.path, {}), { messages: [{ body: `${REPLACEMENTS - 1}` }] });
 });
 
-slow('a node confirms or refuses a million pending ids, and still recognises the first', async (t) => {
+cappedTest('a node confirms or refuses a million pending ids, and still recognises the first', async (t) => {
   const messageOf = (number: number) => ({ body: '', dedup_id: `${number}`, dedup_mode: 'pending' });
   const { nodes, confirmed } = await sendMany(t, 1_000_000, messageOf);
   const reply = await request(nodes, 'POST', '/v1/queues/large/messages', { messages: [messageOf(0)] });
@@ -299,10 +301,10 @@ async function reachStreamLimits(t: ExecutionContext, busy: number, others: numb
   t.log(/VmHWM:.*/.exec(readFileSync(`/proc/${node.pid}/status`, 'utf8'))?.[0]);
 }
 
-slow('a node survives streams that wait or read nothing, and serves another queue', (t) =>
+cappedTest('a node survives streams that wait or read nothing, and serves another queue', (t) =>
   reachStreamLimits(t, 12, 50),
 );
 
-slow('a node survives such streams among nearly as many connections as it admits', (t) =>
+cappedTest('a node survives such streams among nearly as many connections as it admits', (t) =>
   reachStreamLimits(t, 60, 9_800),
 );

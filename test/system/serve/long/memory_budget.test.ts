@@ -1,6 +1,6 @@
 /** Fills real nodes until their memory budget refuses a queue. A second queue must keep working. */
 // This file needs the shipped programs, because it measures their memory.
-import { execFileSync, spawnSync } from 'node:child_process';
+
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
@@ -11,6 +11,7 @@ import { Transport } from '../../../../src/ts/sdk/transport/transport.js';
 import { releaseBuild } from '../../../compat/release_build.js';
 import { send } from '../../../gateway/auth/fixture.js';
 import { type Received, request } from '../../../serve/fixture.js';
+import { capMemory, cappedTest } from '../../../support/memory_cap.js';
 import { Run, startCluster } from '../../../support/processes.js';
 import { TEST_TIMEOUT_MS, until } from '../../../support/waiting.js';
 
@@ -19,7 +20,6 @@ const BATCH = 1_000;
 const BATCHES_MAX = 5_000;
 const POLL_MS = 200;
 const LARGE = '/v1/queues/large';
-const capped = spawnSync('prlimit', ['--version']).status === 0 ? test.serial : test.serial.skip;
 
 type MessageOf = (at: number) => object;
 
@@ -63,10 +63,6 @@ function untilHealth(nodes: readonly ServeProcess[], pattern: RegExp): Promise<u
   return until(`the status matches ${pattern}`, matches, POLL_MS);
 }
 
-function capMemory({ pid }: ServeProcess, bytes: number): void {
-  execFileSync('prlimit', [`--pid=${pid}`, '--core=0', `--data=${bytes}`]);
-}
-
 function peakMib({ pid }: ServeProcess): number {
   return Number(/VmHWM:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]) >> 10;
 }
@@ -97,7 +93,7 @@ test.serial('--memory refuses the largest queue, which status and metrics name, 
   t.is((await send(url, `POST ${LARGE}/messages`, {}, { messages: [{ body: '' }] })).status, 200);
 });
 
-capped('a node under a memory cap survives a full queue, failing workers and a restart', async (t) => {
+cappedTest('a node under a memory cap survives a full queue, failing workers and a restart', async (t) => {
   t.timeout(5 * TEST_TIMEOUT_MS);
   const cap_bytes = 640 * MIB;
   const { nodes } = await startCluster(t, { args: ['--memory', String(cap_bytes)] });
@@ -129,7 +125,7 @@ capped('a node under a memory cap survives a full queue, failing workers and a r
   await untilHealth(nodes, HEALTHY);
 });
 
-capped('100,000 blocked keys with a million messages fit a node of 1 GiB, also after a restart', async (t) => {
+cappedTest('100,000 blocked keys with a million messages fit a node of 1 GiB, also after a restart', async (t) => {
   t.timeout(5 * TEST_TIMEOUT_MS);
   const [cap_bytes, keys, waiting] = [1024 * MIB, 100_000, 10];
   const { nodes, url } = await startCluster(t, { args: ['--memory', String(cap_bytes)] });

@@ -1,26 +1,26 @@
 /** Runs the largest workflows on a real node under a cap of 1 GiB. A second queue must keep working. */
 // This file needs the shipped programs, because it measures their memory.
-import { execFileSync, spawnSync } from 'node:child_process';
+
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import type { ServeProcess } from '../../../../harness/serve_cluster.js';
 import { CHILD_DETAILS_BYTES_MAX, CHILDREN_MAX } from '../../../../src/ts/common/queue_api/api_limits.js';
 import { connect } from '../../../../src/ts/index.js';
+import { capMemory, cappedTest } from '../../../support/memory_cap.js';
 import { startCluster } from '../../../support/processes.js';
 import { IS_SOAK } from '../../../support/tiers.js';
 
 const CAP_BYTES = 2 ** 30;
 const TIMEOUT_MS = 20 * 60_000;
 const RESULT = 'x'.repeat(70);
-const capped = spawnSync('prlimit', ['--version']).status === 0 ? test.serial : test.serial.skip;
 
 /** Starts a capped node. `beside` runs some work while it uses another queue, and logs the node's costs. */
 async function startCapped(t: ExecutionContext) {
   t.timeout(TIMEOUT_MS);
   const { nodes, urls } = await startCluster(t, { args: ['--memory', String(CAP_BYTES)] });
   const [node] = nodes as [ServeProcess];
-  const cap = () => execFileSync('prlimit', [`--pid=${node.pid}`, '--core=0', `--data=${CAP_BYTES}`]);
+  const cap = () => capMemory(node, CAP_BYTES);
   const read = (file: string) => readFileSync(`/proc/${node.pid}/${file}`, 'utf8');
   cap();
   const client = await connect(urls);
@@ -63,7 +63,7 @@ async function startCapped(t: ExecutionContext) {
 
 // store/named/workflows/children.test.ts reaches the limits of children and of their results without that many messages.
 for (const count of IS_SOAK ? [CHILDREN_MAX / 10, CHILDREN_MAX] : [30_000]) {
-  capped(`a parent joins ${count} children with results`, async (t) => {
+  cappedTest(`a parent joins ${count} children with results`, async (t) => {
     const { client, beside } = await startCapped(t);
     const [parents, children] = [
       await client.createQueue('parents', { keepResults: true }),
@@ -98,7 +98,7 @@ for (const count of IS_SOAK ? [CHILDREN_MAX / 10, CHILDREN_MAX] : [30_000]) {
 }
 
 for (const count of IS_SOAK ? [20_000, 200_000] : [20_000]) {
-  capped(`${count} sleeping workflows survive a restart, and wake together`, async (t) => {
+  cappedTest(`${count} sleeping workflows survive a restart, and wake together`, async (t) => {
     const { client, beside, restart } = await startCapped(t);
     const queue = await client.createQueue<number>('sleepers');
     // The margin lets all of them fall asleep first on a slow machine.
