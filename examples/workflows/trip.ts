@@ -15,8 +15,6 @@ export async function startTrips(client: Client, agency: Agency): Promise<Queue<
   const trips = await client.createQueue<Trip>('trips');
   trips.work(
     async ({ body: trip, step }) => {
-      // Once a step is recorded, an abort reaches the catch block even after a crash.
-      await step.run('accept', () => {});
       const begun: string[] = [];
       try {
         for (const part of ['flight', 'hotel', 'car']) {

@@ -10,7 +10,7 @@ import pytest
 from flows import DAY_MS, both_forms, done, entries, fail
 from support import TIMEOUT_MS, TIMEOUT_S, run_async, status, until, until_state
 
-from phxqueue import NonRetryableError, PhxQueueError, _limits
+from phxqueue import NonRetryableError, PhxQueueError, StepFailedError, _limits
 from phxqueue._transport.transport import Transport
 from phxqueue._workflows import grace as _step_grace
 from phxqueue._workflows import writer as _step_writer
@@ -286,6 +286,26 @@ def test_a_handler_sees_nothing_of_an_outage_that_its_lease_outlasts(flow, refus
     refusals[route] = ("unreachable", "no server answers")
     assert flow.run(handler, "blocking")["waiting_step"] == "nap"
     assert (refusals, flow.errors) == ({}, [])
+
+
+@both_forms
+def test_an_abort_gets_a_clean_up_although_the_first_action_was_not_recorded(flow, form):
+    effects = []
+
+    async def handler(message):
+        def charge():
+            effects.append("charge")
+            return message.postpone(DAY_MS)
+
+        try:
+            await done(message.step.run("charge", charge))
+        except StepFailedError:
+            await done(message.step.run("refund", lambda: effects.append("refund"), abortable=False))
+            raise
+
+    flow.run(handler, form, on_abort="throw")
+    flow.queue.abort(flow.sent.id)
+    assert (flow.settle()["outcome"], effects) == ("aborted", ["charge", "refund"])
 
 
 @both_forms

@@ -591,6 +591,19 @@ test('an abort fires no signal inside a step that is not abortable, but a lost l
   t.deepEqual(fired, [true, false, false, true]);
 });
 
+test('the first actions wait for one request that stores onAbort, which a later run does not repeat', async (t) => {
+  const events: string[] = [];
+  const answer = (call: string) => void (call === 'end' && events.push('stored'));
+  const handler: Handler = async ({ step }) => {
+    await Promise.all(['a', 'b'].map((name) => step.run(name, () => events.push(name))));
+    await step.run('c', () => events.push('c'));
+  };
+  await handle(t, handler, { ...THROWING, answer });
+  await handle(t, handler, { ...THROWING, answer, message: { steps: recorded('a') } });
+  await handle(t, handler, { answer });
+  t.is(events.join(' '), 'stored a b c b c a b c');
+});
+
 test('a pending abort hides no dead letter from a worker that may not read the status', async (t) => {
   const dead: string[] = [];
   const handler: Handler = (message, queue) => Promise.resolve(undo(message, queue)).then(refuse);

@@ -133,7 +133,8 @@ const failStep = route({
     then: Type.Enum(['continue', 'retry', 'end'], {
       description:
         '`continue` records a final failure, after which the handler continues. `retry` counts a failed attempt of the ' +
-        'step, and starts its backoff. `end` only names the step for the status, and is followed by a nack.',
+        'step, and starts its backoff. `end` only names the step for the status, and is followed by a nack. Without a ' +
+        '`name` it may also precede the first action, in order to store `on_abort`.',
     }),
     ...Type.AllOptional({
       name: StepName,

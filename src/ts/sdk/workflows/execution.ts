@@ -73,6 +73,8 @@ export class Execution {
   #is_leaving = false;
   /** The last of the spawns in progress. They run one after another, so that every attempt gives the same indexes. */
   #last_spawn: Promise<unknown> | undefined;
+  /** The request that stores the option `onAbort` before the first action. */
+  #storing_option: Promise<unknown> | undefined;
   /** The number of requests in progress that read for the handler. */
   #reads = 0;
   /** The number of values that the handler has got before its end. */
@@ -115,7 +117,7 @@ export class Execution {
 
   /** Whether the journal keeps an abort until a call takes it. A nack then counts as usual. */
   get keeps_abort_pending(): boolean {
-    return this.#abort.is_enabled && (this.journal.size > 0 || Boolean(this.#lease.json.steps?.length));
+    return this.#abort.is_enabled && this.#has_journal;
   }
 
   /** The message's attempt, which a new entry resets. */
@@ -127,6 +129,10 @@ export class Execution {
   /** The value of `message.lastAttempt` for the code that reads this. */
   get last_attempt(): boolean {
     return this.#failures.lastAttemptIn(this.actions.current) ?? this.#is_last_attempt;
+  }
+
+  get #has_journal(): boolean {
+    return this.#writer.has_written || Boolean(this.#lease.json.steps?.length);
   }
 
   get #is_last_attempt(): boolean {
@@ -168,10 +174,11 @@ export class Execution {
   begin<Value>(call: Call, work: (action: Action) => Promise<Value>, feature?: string): Promise<Value> {
     const needed = feature ?? (this.source.worker?.throws_abort ? "onAbort: 'throw'" : undefined);
     const level_check = needed ? checkLevel(this.source, needed) : undefined;
+    const preparing = this.#lacksOption(call) ? this.#storeOption(level_check) : level_check;
     const awaited =
-      level_check ?? this.#failures.recordingIn(call.parent) ?? this.#barrier ?? this.#branches.findBefore(call);
+      preparing ?? this.#failures.recordingIn(call.parent) ?? this.#barrier ?? this.#branches.findBefore(call);
     if (awaited !== undefined || this.#is_leaving || this.#may_replay_abort)
-      return this.#beginLater(call, work, level_check);
+      return this.#beginLater(call, work, preparing);
     try {
       return work(this.#admit(call));
     } catch (error) {
@@ -349,12 +356,24 @@ export class Execution {
     return perform(call);
   }
 
+  /** Whether the server would skip the clean-up of this call's effect, if the worker crashed before it was recorded. */
+  #lacksOption({ kind }: Call): boolean {
+    return kind === 'run' && this.source.worker?.throws_abort === true && !this.#has_journal;
+  }
+
+  async #storeOption(level_check: Promise<void> | undefined): Promise<void> {
+    await level_check;
+    // biome-ignore lint/suspicious/noThenProperty: this is a field of the route, and no function
+    this.#storing_option ??= this.write('step-failures', { then: 'end' });
+    await this.#storing_option;
+  }
+
   async #beginLater<Value>(
     call: Call,
     work: (action: Action) => Promise<Value>,
-    level_check: Promise<void> | undefined,
+    preparing: Promise<void> | undefined,
   ): Promise<Value> {
-    if (level_check !== undefined) await level_check;
+    if (preparing !== undefined) await preparing;
     // A crash may have come before the record of each call that the abort has failed.
     while (this.#may_replay_abort) {
       await endOfTurn();

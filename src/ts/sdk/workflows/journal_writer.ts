@@ -95,6 +95,8 @@ export class JournalWriter {
   has_lost_slot = false;
   /** Set once a part of a spawn, or the start of an invoke, has reset the message's attempts. */
   has_reset_attempts = false;
+  /** Set once the server has confirmed a request, and so has a journal. */
+  has_written = false;
   readonly #source: StepSource;
   readonly #lease: Lease;
   readonly #generation: number | undefined;
@@ -246,6 +248,7 @@ export class JournalWriter {
   }
 
   #noteReply(reply: WriteReply): WriteReply {
+    this.has_written = true;
     this.has_reset_attempts ||= reply.attempt === 1;
     if (reply.abort_requested) this.#listener.onAbort();
     return reply;

@@ -451,6 +451,8 @@ class Scheduler:
             if call.is_wait:
                 self._pending[call] = self._admitted.pop(call)
             elif call.perform is not None and not self._must_stop_before(call):
+                if call.kind == "run" and self.throws_on_abort and not self.writer.has_journal:
+                    return self._store_option(call)
                 self._running[call] = self._admitted.pop(call)
                 is_spawning |= call.is_spawn
                 complete(call.turn, "start")
@@ -705,6 +707,11 @@ class Scheduler:
                 raise
 
         return not self._requests and self._request_alone(check, lambda _: None, [call])
+
+    def _store_option(self, call: StepCall) -> bool:
+        """Without `on_abort`, the server would skip the clean-up if the worker crashed in its first action."""
+        store = functools.partial(self.writer.post_failure, {"then": "end"}, is_optional=True)
+        return not self._requests and self._request_alone(store, lambda _: None, [call])
 
     def _poster(self, route: str, fields: Json) -> Callable[[], Awaitable[Json]]:
         return functools.partial(self.writer.post, route, self.writer.encode(fields))

@@ -115,7 +115,7 @@ class Workflow:
     def is_aborted(self) -> bool:
         """Whether a nack gives the outcome `aborted`."""
         # The journal of a handler that catches aborts keeps one pending, and the nack then counts as usual.
-        has_journal = self.journal.finished or self._lease.json.get("steps")
+        has_journal = self.scheduler.writer.has_journal
         is_catching = self.scheduler.has_thrown_abort or (self.scheduler.throws_on_abort and has_journal)
         return self.ends_aborted or (self._lease.abort_request is not None and not is_catching)
 

@@ -66,6 +66,8 @@ class Writer:
         self._pauses = 0
         # Whether a value has had to wait for room, so that the worker has given the message's slot to another one.
         self.has_lost_slot = False
+        # Whether the server has a journal of the message.
+        self.has_journal = bool(self._lease.json.get("steps"))
 
     @property
     def has_level_5(self) -> bool:
@@ -197,6 +199,7 @@ class Writer:
                     logger.warning("%r waits for room: %s", self._message, error)
                     raise NoRoom from error
             else:
+                self.has_journal |= method == "POST"
                 if "index" in reply:
                     self._note_level_5()
                 return reply
