@@ -604,6 +604,22 @@ test('the first actions wait for one request that stores onAbort, which a later 
   t.is(events.join(' '), 'stored a b c b c a b c');
 });
 
+check(
+  'a first step may be awaited before a wait that was called after it',
+  'steps ask, suspend approved',
+  null,
+  async ({ step }) => {
+    const [asked, answer] = [step.run('ask', slow), step.waitFor('approved')];
+    await asked;
+    await answer;
+  },
+  THROWING,
+);
+check('a workflow is postponed if the store has no space for onAbort', 'release', null, undo, {
+  ...THROWING,
+  ...refusing('end', FULL),
+});
+
 test('a pending abort hides no dead letter from a worker that may not read the status', async (t) => {
   const dead: string[] = [];
   const handler: Handler = (message, queue) => Promise.resolve(undo(message, queue)).then(refuse);

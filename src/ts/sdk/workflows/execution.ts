@@ -174,7 +174,7 @@ export class Execution {
   begin<Value>(call: Call, work: (action: Action) => Promise<Value>, feature?: string): Promise<Value> {
     const needed = feature ?? (this.source.worker?.throws_abort ? "onAbort: 'throw'" : undefined);
     const level_check = needed ? checkLevel(this.source, needed) : undefined;
-    const preparing = this.#lacksOption(call) ? this.#storeOption(level_check) : level_check;
+    const preparing = this.#lacksOption(call) ? this.#storeOption(call, level_check) : level_check;
     const awaited =
       preparing ?? this.#failures.recordingIn(call.parent) ?? this.#barrier ?? this.#branches.findBefore(call);
     if (awaited !== undefined || this.#is_leaving || this.#may_replay_abort)
@@ -361,10 +361,11 @@ export class Execution {
     return kind === 'run' && this.source.worker?.throws_abort === true && !this.#has_journal;
   }
 
-  async #storeOption(level_check: Promise<void> | undefined): Promise<void> {
+  async #storeOption(call: Call, level_check: Promise<void> | undefined): Promise<void> {
     await level_check;
+    this.#checkMayContinue(call);
     // biome-ignore lint/suspicious/noThenProperty: this is a field of the route, and no function
-    this.#storing_option ??= this.write('step-failures', { then: 'end' });
+    this.#storing_option ??= this.write('on_abort', { then: 'end' });
     await this.#storing_option;
   }
 
@@ -373,6 +374,8 @@ export class Execution {
     work: (action: Action) => Promise<Value>,
     preparing: Promise<void> | undefined,
   ): Promise<Value> {
+    // A wait that the handler calls after this call may still be awaited after it.
+    const barrier = this.#barrier;
     if (preparing !== undefined) await preparing;
     // A crash may have come before the record of each call that the abort has failed.
     while (this.#may_replay_abort) {
@@ -386,7 +389,6 @@ export class Execution {
     } catch (error) {
       throw this.#stopUnlessRefused('step-failures', error);
     }
-    const barrier = this.#barrier;
     if (barrier !== undefined) await endOfTurn();
     if (barrier !== undefined && barrier === this.#barrier) this.#rules.noteActionBeside(barrier.call);
     // An action that started during a suspension could not be recorded.

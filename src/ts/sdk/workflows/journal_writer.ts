@@ -32,8 +32,8 @@ const FRAME_KINDS: Readonly<Partial<Record<Route, number>>> = {
 /** By client and queue: the question whether the servers have feature level 5, while it is open or once they have. */
 const level_checks = new WeakMap<Session, Map<string, Promise<void> | 'upgraded'>>();
 
-/** A route that changes a journal. */
-export type Route = 'steps' | 'step-failures' | 'spawn' | 'suspend' | 'continue';
+/** A route that changes a journal. `on_abort` is a request to `step-failures` that stores just that option. */
+export type Route = 'steps' | 'step-failures' | 'on_abort' | 'spawn' | 'suspend' | 'continue';
 
 /** The fields of the replies of all such routes. */
 export interface WriteReply extends Pick<EntryJson, 'value' | 'index'> {
@@ -237,7 +237,7 @@ export class JournalWriter {
     const [kind, options] = [FRAME_KINDS[route], { body, repeatable: true, timeoutMs }];
     const reply: Promise<WriteReply> =
       kind === undefined
-        ? session.request('POST', pathOf(queue, route), options)
+        ? session.request('POST', pathOf(queue, route === 'on_abort' ? 'step-failures' : route), options)
         : session.call({ kind, queue }, options);
     if (!('start_index' in fields) || fields.start_index === undefined) return reply;
     return reply.catch((error: unknown) => {
