@@ -4,11 +4,13 @@ import test, { type ExecutionContext } from 'ava';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { RpcCaller } from '../../../../../src/ts/rpc/server/connection.js';
 import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
+import type { QueueContext } from '../../../../../src/ts/store/named/context.js';
 import { QueueContext } from '../../../../../src/ts/store/named/context.js';
 import { RateLimits } from '../../../../../src/ts/store/named/master/methods/rate_limits.js';
 import { type Share, Watches } from '../../../../../src/ts/store/named/master/methods/watches.js';
 import type { LeaseGroup } from '../../../../../src/ts/store/named/replicated/leases/lease_group.js';
 import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog_client.js';
+import type { QueueConnection } from '../../../../../src/ts/store_client/queues/connection.js';
 import { like } from '../../../../support/like.js';
 import { message } from '../../fixture.js';
 import { depose } from '../background/fixture.js';
@@ -21,10 +23,21 @@ const WAITS_MAX = 4;
 class SetRateLimits extends RateLimits {
   readonly throttled_ms = new Map<LeaseGroup, number>();
   questions = 0;
+  readonly #context: QueueContext;
+
+  constructor(context: QueueContext, connection: QueueConnection) {
+    super(context, connection);
+    this.#context = context;
+  }
 
   override throttledMs(group: LeaseGroup) {
     this.questions += 1;
     return this.throttled_ms.get(group) ?? super.throttledMs(group);
+  }
+
+  override throttledUntilMs(group: LeaseGroup) {
+    const left_ms = this.throttledMs(group);
+    return left_ms && this.#context.options.environment.monotonic_ms() + left_ms;
   }
 }
 
