@@ -4,7 +4,6 @@ import test, { type ExecutionContext } from 'ava';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { RpcCaller } from '../../../../../src/ts/rpc/server/connection.js';
 import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
-import type { QueueContext } from '../../../../../src/ts/store/named/context.js';
 import { QueueContext } from '../../../../../src/ts/store/named/context.js';
 import { RateLimits } from '../../../../../src/ts/store/named/master/methods/rate_limits.js';
 import { type Share, Watches } from '../../../../../src/ts/store/named/master/methods/watches.js';
