@@ -1,5 +1,6 @@
 /** Runs one campaign: it starts the cluster and the load, injects the faults, and checks the end. */
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { PostgresServer } from '../../../harness/postgres.js';
 import { PHXQUEUE } from '../../../harness/serve_cluster.js';
@@ -24,6 +25,8 @@ import { chooseWorkloads, type Entry } from './workloads/all.js';
 
 /** Shorter than the longer pauses, so that a paused node wakes up to requests that were repeated elsewhere. */
 const FAILOVER_MS = 2_500;
+/** A node looks for a full disk once a second. */
+const DISK_REPORT_MS = 2_000;
 const EXCUSED_READS = 'reads excused by a full disk';
 
 /** What a campaign does. run.ts describes each option. */
@@ -137,7 +140,8 @@ async function connectClients(
   const count = (effect: string): void => {
     effects[effect] = (effects[effect] ?? 0) + 1;
   };
-  const evidence = { deliveries, watchDisks, onExcused: () => count(EXCUSED_READS) };
+  const untilDisksReported = (): Promise<void> => delay(stretched(DISK_REPORT_MS));
+  const evidence = { deliveries, watchDisks, untilDisksReported, onExcused: () => count(EXCUSED_READS) };
   const context: Context = { urls, credentials, clients, random, folder, postgres_url, count, ...evidence };
   return { context, proxies, client };
 }

@@ -3,12 +3,22 @@ import test from 'ava';
 import { PhxQueueError } from '../../../src/ts/client.js';
 import { OMITTED, Readback } from './readback.js';
 
+/** The nodes report a full disk only after the read has failed. */
 function readbackAfter(had_full_disk: boolean, has_run: boolean): Readback {
+  let has_report = false;
+  const untilDisksReported = async (): Promise<void> => {
+    has_report = had_full_disk;
+  };
   const deliveries = {
     of: () => new Map(has_run ? [['token', ['id']]] : []),
     resultOf: () => (has_run ? 'recorded' : undefined),
   };
-  return new Readback({ deliveries, watchDisks: () => () => had_full_disk, onExcused: () => undefined });
+  return new Readback({
+    deliveries,
+    watchDisks: () => () => has_report,
+    untilDisksReported,
+    onExcused: () => undefined,
+  });
 }
 
 for (const code of ['message_not_found', 'result_omitted'] as const) {
@@ -35,9 +45,9 @@ test('after a full disk has dropped a replaced message, the wait continues with 
   t.is(await readbackAfter(true, false).result({ name: 'jobs', result }, 'replaced', 'last'), 'stored');
 });
 
-test("a child's result may be missing only after a full disk, and only if the child has run", (t) => {
+test("a child's result may be missing only after a full disk, and only if the child has run", async (t) => {
   const relay = (readback: Readback) => () => readback.assertRelayed(OMITTED, 'jobs', 'token');
-  t.notThrows(relay(readbackAfter(true, true)));
-  t.throws(relay(readbackAfter(false, true)), { message: /no disk has been full/ });
-  t.throws(relay(readbackAfter(true, false)), { message: /no handler has received/ });
+  await t.notThrowsAsync(relay(readbackAfter(true, true)));
+  await t.throwsAsync(relay(readbackAfter(false, true)), { message: /no disk has been full/ });
+  await t.throwsAsync(relay(readbackAfter(true, false)), { message: /no handler has received/ });
 });

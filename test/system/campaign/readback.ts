@@ -12,6 +12,8 @@ export interface Evidence {
   readonly deliveries: Pick<Deliveries, 'of' | 'resultOf'>;
   /** Returns a function that says whether a node has reported a full disk at any time since this call. */
   watchDisks(): () => boolean;
+  /** Resolves once the nodes have had time to report a disk that is full now. */
+  untilDisksReported(): Promise<void>;
   /** Counts a read that a full disk has excused. */
   onExcused(): void;
 }
@@ -23,11 +25,11 @@ export interface Evidence {
  */
 export class Readback {
   readonly #evidence: Evidence;
-  readonly #hadFullDisk: () => boolean;
+  readonly #hasReport: () => boolean;
 
   constructor(evidence: Evidence) {
     this.#evidence = evidence;
-    this.#hadFullDisk = evidence.watchDisks();
+    this.#hasReport = evidence.watchDisks();
   }
 
   /** Waits for the result of a message. `running_id` is the message that runs in its place. */
@@ -35,7 +37,7 @@ export class Readback {
     try {
       return await queue.result(id, PATIENT);
     } catch (error) {
-      this.#excuseError(error, ['message_not_found', 'result_omitted']);
+      await this.#excuseError(error, ['message_not_found', 'result_omitted']);
       // A replaced message is history at once, so it can be dropped before its replacement has run.
       if (running_id !== id) return this.result(queue, running_id);
       const recorded = this.#evidence.deliveries.resultOf(queue.name, id);
@@ -62,27 +64,33 @@ export class Readback {
     try {
       return await call();
     } catch (error) {
-      this.#excuseError(error, ['message_not_found']);
+      await this.#excuseError(error, ['message_not_found']);
       return undefined;
     }
   }
 
   /** Asserts what a handler has read about the message `token`, which a handler of `queue` echoes. */
-  assertRelayed(actual: unknown, queue: string, token: string, expected = token): void {
+  async assertRelayed(actual: unknown, queue: string, token: string, expected = token): Promise<void> {
     if (actual === OMITTED) {
-      this.excuse(`the result of ${token} is missing`);
+      await this.excuse(`the result of ${token} is missing`);
       assert(this.#evidence.deliveries.of(`${queue}/default`).has(token), `no handler has received ${token}`);
     } else assert.equal(actual, expected);
   }
 
-  /** Throws unless a full disk explains a gap in the history. */
-  excuse(problem: string): void {
-    assert(this.#hadFullDisk(), `${problem}, but no disk has been full since the send`);
+  /** Rejects unless a full disk explains a gap in the history. */
+  async excuse(problem: string): Promise<void> {
+    assert(await this.#hadFullDisk(), `${problem}, but no disk has been full since the send`);
     this.#evidence.onExcused();
   }
 
-  #excuseError(error: unknown, codes: readonly string[]): void {
-    if (!(error instanceof PhxQueueError && codes.includes(error.code) && this.#hadFullDisk())) throw error;
+  async #excuseError(error: unknown, codes: readonly string[]): Promise<void> {
+    if (!(error instanceof PhxQueueError && codes.includes(error.code) && (await this.#hadFullDisk()))) throw error;
     this.#evidence.onExcused();
+  }
+
+  /** A store omits results as soon as its disk is full, but logs that only at its next check. */
+  async #hadFullDisk(): Promise<boolean> {
+    if (!this.#hasReport()) await this.#evidence.untilDisksReported();
+    return this.#hasReport();
   }
 }

@@ -14,8 +14,8 @@ export async function pythonSends(context: Context): Promise<Workload> {
       const { id } = await open().send(token);
       const { is_duplicate, result, outcome } = (await readback.result(open(), id)) as Record<string, unknown>;
       assert.equal(is_duplicate, true);
-      readback.assertRelayed(result, 'from-python', token);
-      readback.assertRelayed(outcome, 'from-python', token, 'acknowledged');
+      await readback.assertRelayed(result, 'from-python', token);
+      await readback.assertRelayed(outcome, 'from-python', token, 'acknowledged');
     },
     async check(cycles) {
       await assertCounts(open(), { sent: cycles });

@@ -64,7 +64,7 @@ export async function replays(context: Context): Promise<Workload> {
       const { count } = await request<{ count: number }>(context, 'POST', 'queues/replays/groups/default/replay', {
         since: found.sentAt,
       });
-      if (count < 2) readback.excuse(`the replay has found ${count} messages`);
+      if (count < 2) await readback.excuse(`the replay has found ${count} messages`);
       else assert.equal(count, 2);
       replayed += count;
       assert.equal(await readback.result(open(), last.id), `${token}/last`);

@@ -19,7 +19,7 @@ export async function workflows(context: Context): Promise<Workload> {
     assert.equal(result.approval, approval);
     assert.equal(result.children.length, 3);
     for (const [at, child] of result.children.entries())
-      readback.assertRelayed(child, 'shipments', `${result.nonce}/${at}`);
+      await readback.assertRelayed(child, 'shipments', `${result.nonce}/${at}`);
   }
 
   return {
@@ -68,8 +68,8 @@ export async function sagas(context: Context): Promise<Workload> {
       for (const turn of ['first', 'first', 'second']) await open().signal(id, 'turn', turn, { id: turn });
       const [first, second, ...others] = (await readback.result(open(), id)) as unknown[];
       assert.deepEqual(others, []);
-      readback.assertRelayed(first, 'bookings', `${token}/first`);
-      readback.assertRelayed(second, 'bookings', `${token}/second`);
+      await readback.assertRelayed(first, 'bookings', `${token}/first`);
+      await readback.assertRelayed(second, 'bookings', `${token}/second`);
     },
     async check(cycles) {
       await assertCounts(open(), { sent: cycles });
