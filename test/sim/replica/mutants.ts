@@ -85,7 +85,9 @@ export const MUTANTS: readonly PlantedMutant[] = [
   },
   {
     name: 'a replica with an empty folder acts as an initial member',
-    violation: LOST_IDENTITY,
+    // In the simulator, its peers still refuse to be its witnesses, so it stays without a vote.
+    violation: /wiped replicas do not vote/,
+    test_file: 'test/paxos/bootstrap/machine.test.js',
     changes: [
       {
         file: 'paxos/bootstrap/machine.js',
