@@ -17,7 +17,7 @@ export const MUTANT_SETS: readonly {
   mutants: readonly PlantedMutant[];
 }[] = [
   { simulator: 'core', seeds_max: 2_000, mutants: CORE },
-  { simulator: 'replica', seeds_max: 200, mutants: REPLICA },
+  { simulator: 'replica', seeds_max: 500, mutants: REPLICA },
   { simulator: 'queues', seeds_max: 200, mutants: [...QUEUES, ...WORKFLOW_MUTANTS, ...CONVERSATION_MUTANTS] },
   { simulator: 'streams', seeds_max: 200, mutants: STREAM_MUTANTS },
   { simulator: 'moves', seeds_max: 200, mutants: [...MOVES, SIGNAL_LOST_IN_MOVE] },
