@@ -85,7 +85,7 @@ export const MUTANTS: readonly PlantedMutant[] = [
   },
   {
     name: 'a replica with an empty folder acts as an initial member',
-    // In the simulator, its peers still refuse to be its witnesses, so it stays without a vote.
+    // The simulator does not show the wrong vote: there, such a replica fails to rejoin instead.
     violation: /wiped replicas do not vote/,
     test_file: 'test/paxos/bootstrap/machine.test.js',
     changes: [
