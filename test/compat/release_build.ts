@@ -14,6 +14,7 @@ const RELEASES = {
   '0.4.0': { commit: '81bbcb6b', variable: 'PHXQUEUE_RELEASE_0_4_0_BUILD' },
   '0.5.0': { commit: '098141f8', variable: 'PHXQUEUE_RELEASE_0_5_0_BUILD' },
   '0.6.0': { commit: 'b959f7c9', variable: 'PHXQUEUE_RELEASE_0_6_0_BUILD' },
+  '0.7.0': { commit: 'd6b7736a', variable: 'PHXQUEUE_RELEASE_0_7_0_BUILD' },
 } as const;
 const OUTPUT_BYTES_MAX = 64 * 1024 * 1024;
 

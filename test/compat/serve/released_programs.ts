@@ -13,6 +13,7 @@ export const SERVE_RELEASES = [
   { version: '0.4.0', level: 4 },
   { version: '0.5.0', level: 5 },
   { version: '0.6.0', level: 6 },
+  { version: '0.7.0', level: 7 },
 ] as const;
 const BUILD_TIMEOUT_MS = 20 * 60_000;
 
