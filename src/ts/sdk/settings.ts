@@ -93,6 +93,16 @@ export interface QueueSettings extends GroupSettings {
    * @default false
    */
   readonly keepResults?: boolean;
+  /**
+   * Whether later messages get idempotency keys that outlast redrives, replays and restores. It cannot be turned off.
+   * @default false
+   */
+  readonly stableKeys?: boolean;
+  /**
+   * Whether the queue refuses its deletion, that of its groups, and a purge without a filter.
+   * @default false
+   */
+  readonly protected?: boolean;
   /** Labels that the server does not interpret. */
   readonly tags: Readonly<Record<string, string>>;
 }

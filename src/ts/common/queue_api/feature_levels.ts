@@ -4,7 +4,7 @@
  */
 
 /** The highest feature level that this release supports. docs/reference/compatibility.md lists the levels. */
-export const FEATURE_LEVEL_MAX = 7;
+export const FEATURE_LEVEL_MAX = 8;
 
 /** Each feature's level, and the subject of the error message that refuses it below that level. */
 const FEATURE_LEVELS = {
@@ -99,6 +99,17 @@ const FEATURE_LEVELS = {
   kind_filters: [7, 'the setting kinds'],
   replay_of_skipped: [7, 'replaying the skipped messages'],
   holds: [7, 'a hold'],
+
+  // Release 0.8.0
+  moves_at_level_8: [8, 'taking a partition from a store at feature level 8'],
+  stable_keys: [8, 'stable_keys'],
+  new_keys: [8, 'new_keys'],
+  stable_replays: [8, 'a replay that takes dead letters and keeps signals'],
+  source_controls: [8, 'an abort or a signal from the outbox'],
+  lost_history: [8, 'marking the messages that a lost cluster may have run'],
+  restore_hold: [8, 'holding a restored cluster'],
+  relay_reports: [8, "a relay's report"],
+  protected_queues: [8, 'protected'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
 
 /** The name of a feature that needs a feature level. */
@@ -106,6 +117,7 @@ export type LeveledFeature = keyof typeof FEATURE_LEVELS;
 
 /** The features that the target of a move needs if its source has them, newest first. */
 export const PARTITION_FORMATS: readonly LeveledFeature[] = [
+  'moves_at_level_8',
   'moves_at_level_7',
   'moves_at_level_6',
   'moves_at_level_5',

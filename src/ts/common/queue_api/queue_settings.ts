@@ -145,6 +145,18 @@ const EDITABLE = {
     description: "Whether the SDK stores a handler's return value as the result of its message.",
     details: 'The [status](#status-of-a-message) shows the result.',
   },
+  stable_keys: {
+    kind: 'boolean', default: false, scope: 'queue', feature: 'stable_keys',
+    flag: '--stable-keys', label: 'Stable keys',
+    description: 'Whether later messages get idempotency keys that outlast redrives, replays and restores.',
+    details: 'It cannot be turned off.',
+  },
+  protected: {
+    kind: 'boolean', default: false, scope: 'queue', feature: 'protected_queues',
+    flag: '--protected', label: 'Protected',
+    description: 'Whether the queue refuses its deletion, that of its groups, and a purge without a filter.',
+    details: 'The refusal is `queue_protected`.',
+  },
 } as const satisfies Record<string, EditableSetting>;
 
 // biome-ignore format: the short properties of a setting share lines.

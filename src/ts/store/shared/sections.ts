@@ -136,6 +136,14 @@ export class SectionWriter {
     return this.u32(bytes.length).raw(bytes);
   }
 
+  /** Like `sized`, for parts that will not change. Only `parts` returns them. */
+  sizedParts(parts: readonly Uint8Array[]): this {
+    this.reserve(COUNT_BYTES);
+    this.u32(parts.reduce((sum, part) => sum + part.length, 0));
+    for (const part of parts) this.attach(part);
+    return this;
+  }
+
   i32(value: number): this {
     this.#view.setInt32(this.#at, value, true);
     this.#at += 4;

@@ -71,6 +71,11 @@ export function updateQueue(directory: Directory, entry: QueueEntry, changes: Pa
     'the number of partitions is fixed when a queue is created',
     'partitions',
   );
+  checkArgument(
+    settings.stable_keys || !before.stable_keys,
+    'stable_keys cannot be turned off, because work that is sent again would get other keys',
+    'stable_keys',
+  );
   if (isDeepStrictEqual(settings, before)) return entry;
   checkDeadLetterQueue(directory, entry.name, settings.dead_letter_queue);
   return updated(entry, { settings });

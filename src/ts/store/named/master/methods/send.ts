@@ -169,6 +169,7 @@ export function prepare(
     max_delay_ms: -1,
     retry: undefined,
     schedule: '',
+    may_have_run: false,
     parent: undefined,
   };
 }

@@ -81,6 +81,7 @@ export function appendMessages(
 /** Whether a message is ready at once, in lane 0, and needs no other state than the window of `dedup_id`s. */
 function fitsRun({ settings }: Partition, message: SentMessage): boolean {
   const { due_ms, lane, dedup_mode, dedup_digest, retry, schedule, parent } = message;
+  if (message.may_have_run) return false;
   if (dedup_mode !== DedupMode.window || (settings.keep_results && dedup_digest.length > 0)) return false;
   return due_ms === 0 && lane === 0 && retry === undefined && schedule === '' && parent === undefined;
 }
@@ -271,6 +272,7 @@ function store(
   else if (run !== undefined) run.add(ref);
   else partition.makeReady(ref);
   if (earlier !== undefined) replaced.push(earlier.id);
+  if (message.may_have_run) partition.useControl().may_have_run.add(id);
   if (retry !== undefined) partition.useControl().setRetries(id, retry);
   if (dedup_digest.length > 0) {
     const { settings, dedup, level } = partition;

@@ -35,6 +35,7 @@ import { STATE_WEIGHTS } from './limits.js';
 import type { LogUse } from './log_use.js';
 import { type MessageRef, type MessageRun, MessageSum, movedRef } from './message_ref.js';
 import { MessageTable, type RecordCopy, type Relocatable, TableId } from './message_table.js';
+import { decodePartitionSections, encodePartitionSections } from './partition_sections.js';
 import { isUnfinished } from './unfinished.js';
 
 /** The bit of the encoded number of sources that announces the control state. */
@@ -48,6 +49,8 @@ const HAS_SHARES = 2 ** 28;
 const HAS_HISTORY_CUT = 2 ** 27;
 /** The bit that announces the state of filters and holds. */
 const HAS_FILTERS_OR_HOLDS = 2 ** 26;
+/** The bit that announces the tagged sections. It is the last such bit, because new state gets a section instead. */
+const HAS_SECTIONS = 2 ** 25;
 
 /** The cost in steps that each group adds to making a message ready. */
 const ENTER_COST = 1 / 8;
@@ -110,6 +113,8 @@ export class Partition implements MessageSource {
   /** The number of messages that every group has skipped because of its `kinds`. */
   unmatched = 0;
   first_hashed_id = Number.POSITIVE_INFINITY;
+  /** The messages from this id on were stored while the queue had `stable_keys`. */
+  first_stable_id = Number.POSITIVE_INFINITY;
   /** Whether a group has `kinds`. */
   has_filters = false;
   #last_position = 0;
@@ -259,6 +264,16 @@ export class Partition implements MessageSource {
     return groups.some((group) => !skips(group) && !group.isAbortRequested(id) && isUnfinished(this, group, id));
   }
 
+  /** Whether a message was stored while the queue had `stable_keys`. */
+  hasStableKeys(id: number): boolean {
+    return id >= this.first_stable_id;
+  }
+
+  /** Whether a cluster that has been lost may have delivered a message. Only a queue with `stable_keys` records that. */
+  mayHaveRun(id: number): boolean {
+    return this.control?.may_have_run.has(id) === true;
+  }
+
   /** The number of delayed messages that pass a group's filter, and that it has not purged. */
   delayedCount({ entry, filter }: LeaseGroup): number {
     if (filter !== null) return filter.delayed_count;
@@ -290,6 +305,7 @@ export class Partition implements MessageSource {
   configure(queue: QueueEntry): void {
     this.queue = queue;
     this.settings = settingsOf(queue);
+    if (this.settings.stable_keys) this.first_stable_id = Math.min(this.first_stable_id, this.end_position);
     this.has_filters = queue.groups.some(({ kinds }) => kinds.length > 0);
     const earlier = new Map(this.groups);
     const had_groups = earlier.size > 0;
@@ -504,6 +520,7 @@ export class Partition implements MessageSource {
    * groups, copied_after: 6 x u64 | sources u32 | sources x (name, sequence u64)`, and then the messages, the delayed
    * messages, the `dedup_id`s, from level 3 on the shared backlog, and each group. From level 3 on, the durable
    * sources, the waiting sends and the schedules follow. High bits of `sources` announce the optional parts after them.
+   * The last of those holds the tagged sections, which have all state from feature level 8 on.
    */
   encode(writer: SectionWriter): void {
     writer.reserve(4);
@@ -517,8 +534,10 @@ export class Partition implements MessageSource {
     const lane_groups = this.shared?.groups ?? [];
     const has_level_7_state =
       Number.isFinite(this.first_hashed_id) || lane_groups.some((group) => group.has_level_7_state);
+    const sections = encodePartitionSections(this);
     writer.u32(
       this.sources.size +
+        (sections.length > 0 ? HAS_SECTIONS : 0) +
         level_5_bits +
         (this.control === null ? 0 : HAS_CONTROL) +
         (this.shares === null ? 0 : HAS_SHARES) +
@@ -551,6 +570,7 @@ export class Partition implements MessageSource {
       writer.f64(this.first_hashed_id).u64(this.unmatched);
       for (const group of lane_groups) group.encodeLevel7(writer);
     }
+    if (sections.length > 0) writer.sizedParts(sections);
   }
 
   /** `new_number` replaces the `queue_id` of a partition that has moved. Throws LOG_CORRUPT. */
@@ -564,7 +584,7 @@ export class Partition implements MessageSource {
     partition.#groupless_history_end = reader.u64();
     partition.copied_after = reader.u64();
     const sources = reader.u32();
-    for (let left = sources % HAS_FILTERS_OR_HOLDS; left > 0; left -= 1) {
+    for (let left = sources % HAS_SECTIONS; left > 0; left -= 1) {
       partition.sources.set(Buffer.from(reader.sized()).toString(), reader.u64());
     }
     const { messages, delayed, dedup, shared, groups } = partition;
@@ -589,6 +609,7 @@ export class Partition implements MessageSource {
       partition.unmatched = reader.u64();
       for (const group of shared?.groups ?? []) group.decodeLevel7(reader);
     }
+    if (sources & HAS_SECTIONS) decodePartitionSections(partition, reader.sized());
     return partition;
   }
 

@@ -44,6 +44,8 @@ export class JobControl {
   readonly replaced = new PositionSet();
   /** The positions of the messages that were aborted for all groups, which no new group delivers. */
   readonly aborted = new PositionSet();
+  /** The ids of the messages that a lost cluster may have delivered (lost_history.ts). */
+  readonly may_have_run = new PositionSet();
   /** Null until a command has needed it. */
   workflows: Workflows | null = null;
   readonly #retries = new RowTable(RETRIES);
@@ -60,7 +62,7 @@ export class JobControl {
   get state_bytes(): number {
     let bytes = this.unique.state_bytes + this.replaced.bytes + this.aborted.bytes + this.#retries.state_bytes;
     for (const { control } of this.#groups) bytes += control?.state_bytes ?? 0;
-    bytes += this.returning_steps.state_bytes;
+    bytes += this.returning_steps.state_bytes + this.may_have_run.bytes;
     return bytes + (this.workflows?.state_bytes ?? 0) + this.earlier.state_bytes + this.purged_delays.state_bytes;
   }
 

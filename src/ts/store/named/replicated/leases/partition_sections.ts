@@ -1,0 +1,62 @@
+/**
+ * The tagged sections at the end of a partition's snapshot. From feature level 8 on, new state of a partition gets a row
+ * in this table, and the partition's own codec stays as it is.
+ */
+import { decodeSections, SectionReader, SectionWriter, sectionParts } from '../../../shared/sections.js';
+import type { Partition } from './partition.js';
+
+/** The codec of one section. */
+interface PartitionSection {
+  /**
+   * Whether the partition has any of this state. It must be false below the feature's level, because older releases
+   * refuse a section that they do not know.
+   */
+  isUsed(partition: Partition): boolean;
+  /** Writes the section. The writer starts without capacity. */
+  encode(partition: Partition, writer: SectionWriter): void;
+  /** Completes a partition whose untagged parts have been decoded. Throws LOG_CORRUPT. */
+  decode(partition: Partition, reader: SectionReader): void;
+}
+
+/** The sections by their tags, in the order in which they are decoded. A released tag never changes its layout. */
+const SECTIONS: Readonly<Record<string, PartitionSection>> = {
+  first_stable_id: {
+    isUsed: ({ first_stable_id }) => Number.isFinite(first_stable_id),
+    encode({ first_stable_id }, writer) {
+      writer.reserve(8);
+      writer.u64(first_stable_id);
+    },
+    decode(partition, reader) {
+      partition.first_stable_id = reader.u64();
+    },
+  },
+  may_have_run: {
+    isUsed: ({ control }) => control !== null && control.may_have_run.count > 0,
+    encode: ({ control }, writer) => control?.may_have_run.encode(writer),
+    decode: (partition, reader) => partition.useControl().may_have_run.decode(reader),
+  },
+};
+
+/** Encodes the sections that a partition uses. It returns no parts if there are none. */
+export function encodePartitionSections(partition: Partition): Uint8Array[] {
+  const contents = new Map<string, Uint8Array[]>();
+  for (const [tag, section] of Object.entries(SECTIONS)) {
+    if (!section.isUsed(partition)) continue;
+    const writer = new SectionWriter(0);
+    section.encode(partition, writer);
+    contents.set(tag, writer.parts());
+  }
+  return contents.size === 0 ? [] : sectionParts(contents);
+}
+
+/** Adds the state of encoded sections to a partition. Throws LOG_FORMAT for an unknown tag, and LOG_CORRUPT. */
+export function decodePartitionSections(partition: Partition, bytes: Uint8Array): void {
+  const contents = decodeSections(bytes, 'partition', '', Object.keys(SECTIONS));
+  for (const [tag, section] of Object.entries(SECTIONS)) {
+    const content = contents.get(tag);
+    if (content === undefined) continue;
+    const reader = new SectionReader(content, 'partition');
+    section.decode(partition, reader);
+    reader.end();
+  }
+}
