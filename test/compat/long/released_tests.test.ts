@@ -6,11 +6,22 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
+import { HAS_GO } from '../../../harness/go.js';
 import { POSTGRES } from '../../../harness/postgres.js';
 import { HAS_PYTHON } from '../../../harness/python.js';
 import { createOverlay } from '../released_tests/overlay.js';
-import { type Runner, runAva, runPytest } from '../released_tests/runners.js';
-import { CLI, INBOX, PARTS, PREVIOUS, PYTHON_CLIENT, SDK, type Suite, testsIn } from '../released_tests/suites.js';
+import { type Runner, runAva, runGoTest, runPytest } from '../released_tests/runners.js';
+import {
+  CLI,
+  GO_CLIENT,
+  INBOX,
+  PARTS,
+  PREVIOUS,
+  PYTHON_CLIENT,
+  SDK,
+  type Suite,
+  testsIn,
+} from '../released_tests/suites.js';
 import { countOf, problemsOf } from '../released_tests/verdict.js';
 
 const SUITE_MS_MAX = 45 * 60_000;
@@ -26,6 +37,7 @@ const turns = new Map<Runner, Promise<unknown>>();
 function suiteTests(name: string, suite: Suite, run: Runner, missing?: string): void {
   const note = missing ? ` (${missing} is not installed)` : '';
   for (const part of PARTS) {
+    if (suite[part] === undefined) continue;
     const { folder, passed_min } = suite[part];
     (missing ? test.skip : test)(`${name} passes the ${part} tests of release ${PREVIOUS}${note}`, async (t) => {
       t.timeout(SUITE_MS_MAX);
@@ -44,4 +56,5 @@ const missing_postgres = POSTGRES === undefined ? 'PostgreSQL' : undefined;
 suiteTests('the SDK', SDK, runAva);
 suiteTests('the inbox', INBOX, runAva, missing_postgres);
 suiteTests('the Python client', PYTHON_CLIENT, runPytest, HAS_PYTHON ? missing_postgres : 'Python');
+suiteTests('the Go client', GO_CLIENT, runGoTest, HAS_GO ? undefined : 'Go');
 suiteTests('the command line', CLI, runAva);

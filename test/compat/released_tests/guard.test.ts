@@ -2,11 +2,13 @@
 import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
+import { HAS_GO } from '../../../harness/go.js';
 import { HAS_PYTHON } from '../../../harness/python.js';
 import { scratchFolder } from '../../support/folders.js';
 import { CURRENT } from '../deployment.js';
+import { filesIn, replaceGoClient } from './overlay.js';
 import { type Moves, type Patch, rewrite } from './rewrite.js';
-import { runAva, runPytest } from './runners.js';
+import { runAva, runGoTest, runPytest } from './runners.js';
 import { testsIn } from './suites.js';
 import { problemsOf, type Report } from './verdict.js';
 
@@ -23,6 +25,7 @@ function projectWith(t: ExecutionContext, files: Record<string, string>): string
 
 const COMPILED = 'dist/test/a.test.js';
 const pythonTest = HAS_PYTHON ? test.serial : test.serial.skip;
+const goTest = HAS_GO ? test.serial : test.serial.skip;
 
 function patchOf(outdated: string, replacement: string): Patch {
   return { file: COMPILED, outdated, replacement, wrong_result: 'the sum was too large' };
@@ -62,6 +65,30 @@ pythonTest('failures and files that do not load count in pytest too', async (t) 
   t.is(await problemsWith('def test_y(): assert False'), 'failed: tests/test_b.py: test_y');
   t.is(await problemsWith(''), 'tests/test_b.py did not load any test');
   t.regex(await problemsWith('import missing'), /^pytest did not load/);
+});
+
+goTest('failures, skips and packages that do not compile count in Go too', async (t) => {
+  const root = projectWith(t, { 'client/go.mod': 'module client' });
+  const problemsWith = async (body: string): Promise<string> => {
+    const source = `package client\nimport "testing"\nfunc TestX(t *testing.T) {}\nfunc TestY(t *testing.T) { ${body} }`;
+    writeFileSync(join(root, 'client/a_test.go'), source);
+    return headlines(await runGoTest(root, testsIn(root, 'client')), 2).join();
+  };
+  t.regex(await problemsWith('t.Fail()'), /^failed: client: TestY,/);
+  t.is(await problemsWith('t.Skip()'), 'too few tests passed: 1 instead of 2');
+  t.regex(await problemsWith('Removed()'), /^client did not load/);
+});
+
+test("the Go client's sources are the current ones, and its tests are those of the release", (t) => {
+  const released = ['client.go', 'removed.go', 'client_test.go'];
+  const root = projectWith(t, Object.fromEntries(released.map((name) => [`clients/go/${name}`, 'released'])));
+  replaceGoClient(root);
+  const sourcesIn = (checkout: string): string[] => filesIn(checkout, ['clients/go'], /(?<!_test)\.go$/);
+  const read = (checkout: string, name: string): string => readFileSync(join(checkout, 'clients/go', name), 'utf8');
+  t.deepEqual(sourcesIn(root), sourcesIn(CURRENT));
+  t.is(read(root, 'client.go'), read(CURRENT, 'client.go'));
+  t.deepEqual(testsIn(root, 'clients/go'), ['clients/go/client_test.go']);
+  t.is(read(root, 'client_test.go'), 'released');
 });
 
 test('a suite leaves out the subfolders of other parts', (t) => {

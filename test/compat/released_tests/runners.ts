@@ -1,6 +1,6 @@
-/** Runs test files with AVA or pytest, and reads their results. */
+/** Runs test files with AVA, pytest or `go test`, and reads their results. */
 import { existsSync, readFileSync, rmSync } from 'node:fs';
-import { delimiter, join } from 'node:path';
+import { delimiter, dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { PYTHON } from '../../../harness/python.js';
 import { Run } from '../../support/processes.js';
@@ -15,7 +15,7 @@ const UNFINISHED = 'did not load or did not finish';
 const SILENCE_MS = 10 * 60_000;
 const OUTPUT_CHARS_MAX = 4_000;
 
-function describeEnd(name: string, { status, stdout, stderr }: Run): string {
+function describeEnd(name: string, { status, stdout, stderr }: Pick<Run, 'status' | 'stdout' | 'stderr'>): string {
   return `${name} ${UNFINISHED} (status ${status}):\n${(stdout + stderr).slice(-OUTPUT_CHARS_MAX)}`;
 }
 
@@ -55,3 +55,39 @@ export const runPytest: Runner = async (root, files, env = {}) => {
   const silent = files.filter((file) => !results.some(({ test }) => test.startsWith(`${file}: `)));
   return { results, errors: silent.map((file) => `${file} did not load any test`) };
 };
+
+/** A line of `go test -json`. Only the events of a test have `Test`. */
+interface GoEvent {
+  readonly Action: string;
+  readonly Test?: string;
+  readonly Output?: string;
+}
+
+const GO_OUTCOMES: Record<string, Result['outcome']> = { pass: 'passed', fail: 'failed', skip: 'skipped' };
+
+/** Runs the Go packages that contain the files, one after the other. Their nodes are those of `root`. */
+export const runGoTest: Runner = async (root, files, env = {}) => {
+  const reports: Report[] = [];
+  for (const folder of new Set(files.map((file) => dirname(file)))) {
+    // Go's cache of results does not notice a changed server.
+    const run = await new Run('go', ['test', '-json', '-count=1', '-vet=off', '.'], {
+      cwd: join(root, folder),
+      env: { ...env, PHXQUEUE_BIN: join(root, 'bin', 'phxqueue') },
+    }).ended();
+    reports.push(goReport(folder, run));
+  }
+  return { results: reports.flatMap(({ results }) => results), errors: reports.flatMap(({ errors }) => errors) };
+};
+
+function goReport(folder: string, { status, stdout, stderr }: Run): Report {
+  const lines = stdout.split('\n').filter((line) => line.startsWith('{'));
+  const events = lines.map((line): GoEvent => JSON.parse(line));
+  const outputOf = (some: readonly GoEvent[]): string => some.map(({ Output = '' }) => Output).join('');
+  const results = events.flatMap(({ Action, Test }): Result[] => {
+    const outcome = GO_OUTCOMES[Action];
+    if (Test === undefined || outcome === undefined) return [];
+    return [{ test: `${folder}: ${Test}`, outcome, details: outputOf(events.filter((event) => event.Test === Test)) }];
+  });
+  const is_explained = status === 0 ? results.length > 0 : results.some(({ outcome }) => outcome === 'failed');
+  return { results, errors: is_explained ? [] : [describeEnd(folder, { status, stdout: outputOf(events), stderr })] };
+}

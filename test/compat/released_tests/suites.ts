@@ -3,15 +3,15 @@ import type { Version } from '../release_build.js';
 import { filesIn } from './overlay.js';
 
 /** The release whose tests run. */
-export const PREVIOUS: Version = '0.6.0';
+export const PREVIOUS: Version = '0.7.0';
 
 /** The parts that the release's CI ran, one after the other. */
 export const PARTS = ['quick', 'system'] as const;
 
 type Part = (typeof PARTS)[number];
 
-/** For each part: the folder of some tests in the release, and how many of them must pass instead of being skipped. */
-export type Suite = Readonly<Record<Part, { readonly folder: string; readonly passed_min: number }>>;
+/** For each of its parts: the folder of some tests in the release, and how many must pass instead of being skipped. */
+export type Suite = { readonly [part in Part]?: { readonly folder: string; readonly passed_min: number } };
 
 /** The tests of the TypeScript SDK. Six more run with nginx and the native engine. */
 export const SDK: Suite = {
@@ -31,6 +31,11 @@ export const PYTHON_CLIENT: Suite = {
   system: { folder: 'clients/python/tests/system', passed_min: 282 },
 };
 
+/** The tests and examples of the Go client, with their subtests. Both of its packages start a node. */
+export const GO_CLIENT: Suite = {
+  system: { folder: 'clients/go', passed_min: 66 },
+};
+
 /** The tests of the command `phxqueue`. */
 export const CLI: Suite = {
   quick: { folder: 'test/cli/phxqueue', passed_min: 7 },
@@ -42,7 +47,7 @@ const LAYOUT_TEST = 'clients/python/tests/test_layers.py';
 
 /** Lists the test files below a folder of `root`, without its subfolders that belong to another part. */
 export function testsIn(root: string, folder: string): string[] {
-  return filesIn(root, [folder], /\.test\.ts$|\btest_\w+\.py$/).filter(
+  return filesIn(root, [folder], /\.test\.ts$|\btest_\w+\.py$|_test\.go$/).filter(
     (file) => file !== LAYOUT_TEST && !/\/(?:system|long|soak)\//.test(file.slice(folder.length)),
   );
 }

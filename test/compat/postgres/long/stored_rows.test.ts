@@ -7,7 +7,7 @@ import { importEntry } from '../../names/sdk.js';
 import { loadRelease } from '../../serve/released_programs.js';
 import { assertClaims, assertInbox, assertOutbox } from '../stored_rows_setup.js';
 
-for (const version of ['0.4.0', '0.5.0', '0.6.0'] as const) {
+for (const version of ['0.4.0', '0.5.0', '0.6.0', '0.7.0'] as const) {
   serialPostgresTest(`the relay and the inbox of release ${version} work on the migrated schema`, async (t) => {
     const { folder } = await loadRelease(t, version);
     const { connect } = await importEntry<typeof sdk>(folder, 'phxqueue/client');

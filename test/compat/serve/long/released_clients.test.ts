@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { build, type Plugin } from 'esbuild';
+import { buildGo, HAS_GO } from '../../../../harness/go.js';
 import { HAS_PYTHON, PYTHON } from '../../../../harness/python.js';
 import { errorMessage } from '../../../../src/ts/errors.js';
 import { open } from '../../../sdk/client/fixture.js';
@@ -45,11 +46,14 @@ const pythonDriver: DriverCommand = async (_, release) => {
   return ['env', path, PYTHON, '-B', join(release, driversOf(release), 'python_sync.py')];
 };
 
+const goDriver: DriverCommand = async (_, release) => [await buildGo(join(release, 'clients/go/internal/driver'))];
+
 async function assertConforms(
   t: ExecutionContext,
   commandOf: DriverCommand,
-  version: '0.4.0' | '0.5.0' | '0.6.0',
+  version: '0.4.0' | '0.5.0' | '0.6.0' | '0.7.0',
   released: 'client' | 'node',
+  profile: 'core' | 'full' = 'full',
 ): Promise<void> {
   const { folder, program } = await loadRelease(t, version);
   const node = await (await startCluster(t, { nodes: 0 })).newNode();
@@ -59,8 +63,8 @@ async function assertConforms(
   const server = { url, client: await open(t, url, { transport: 'http' }) };
   const driver = new Driver(await commandOf(t, released === 'client' ? folder : CURRENT));
   t.teardown(() => driver.stop());
-  const cases = readCases(join(folder, suiteOf(folder), 'cases'));
-  t.true(cases.some(({ title }) => title.startsWith('workflows:')));
+  const cases = readCases(join(folder, suiteOf(folder), 'cases')).filter(({ core }) => core || profile === 'full');
+  t.true(cases.some(({ title }) => title.startsWith(profile === 'full' ? 'workflows:' : 'leases:')));
   t.log(`${cases.length} cases`);
   const failures: string[] = [];
   const runLane = async (): Promise<void> => {
@@ -77,14 +81,24 @@ for (const [client, commandOf, declare] of [
   ['SDK', nodeDriver, test.serial],
   ['Python client', pythonDriver, HAS_PYTHON ? test.serial : test.serial.skip],
 ] as const) {
-  for (const version of ['0.4.0', '0.5.0', '0.6.0'] as const) {
+  for (const version of ['0.4.0', '0.5.0', '0.6.0', '0.7.0'] as const) {
     declare(`the ${client} of release ${version} passes its conformance cases on a new node`, (t) =>
       assertConforms(t, commandOf, version, 'client'),
     );
   }
-  for (const version of ['0.5.0', '0.6.0'] as const) {
+  for (const version of ['0.5.0', '0.6.0', '0.7.0'] as const) {
     declare(`the new ${client} passes the conformance cases of release ${version} on a node of that release`, (t) =>
       assertConforms(t, commandOf, version, 'node'),
     );
   }
 }
+
+const goTest = HAS_GO ? test.serial : test.serial.skip;
+
+goTest('the Go client of release 0.7.0 passes its conformance cases on a new node', (t) =>
+  assertConforms(t, goDriver, '0.7.0', 'client', 'core'),
+);
+
+goTest('the new Go client passes the conformance cases of release 0.7.0 on a node of that release', (t) =>
+  assertConforms(t, goDriver, '0.7.0', 'node', 'core'),
+);
