@@ -33,8 +33,22 @@ const listSources = route({
   summary: 'List the sources of a queue',
   access: SEND,
   params: QueueParams,
-  replies: { 200: Type.Object({ sources: Type.Array(Source) }) },
-  handle: async ({ client, params }) => ({ sources: (await client.sources.list(params.queue)).map(sourceJson) }),
+  replies: {
+    200: Type.Object({
+      sources: Type.Array(Source),
+      ...Type.AllOptional({
+        queue_id: Type.String({ description: 'Differs for each queue that has had this name. A restore keeps it.' }),
+        incarnation: Type.String({ description: 'Differs between clusters, and changes with every restore.' }),
+        has_controls: Type.Boolean({ description: 'Whether a source may name its `outbox`, and abort and signal.' }),
+      }),
+    }),
+  },
+  async handle({ client, params }) {
+    const { queue, incarnation, sources, has_controls } = await client.sources.survey(params.queue);
+    // Without the incarnation, a sender could not tell whether another id means a deletion or a restore.
+    const identity = incarnation !== '' && { queue_id: queue.nonce.toString(36), incarnation };
+    return { sources: sources.map(sourceJson), ...identity, has_controls };
+  },
 });
 
 const getSource = route({

@@ -109,6 +109,14 @@ export class CatalogClient {
 
   /** Reads the current entry of a queue. */
   async getQueue(name: string, options?: CallOptions): Promise<QueueEntry> {
+    return (await this.identifyQueue(name, options)).queue;
+  }
+
+  /**
+   * Like `getQueue`, with the cluster's incarnation at the same moment. That is empty if the catalog's store is down, or
+   * of a release before 0.8.0.
+   */
+  async identifyQueue(name: string, options?: CallOptions): Promise<{ queue: QueueEntry; incarnation: string }> {
     checkName('queue', name);
     try {
       const reply = await readCatalog(
@@ -117,10 +125,10 @@ export class CatalogClient {
         (limited) => this.#connection.callCatalog('GetQueue', { name }, limited),
         (local) => {
           const queue = this.#lastKnown(local, name);
-          return queue && { queue, created: false, removed_overrides: [] };
+          return queue && { queue, created: false, removed_overrides: [], incarnation: '' };
         },
       );
-      return this.#remember(name, reply).queue;
+      return { queue: this.#remember(name, reply).queue, incarnation: reply.incarnation };
     } catch (error) {
       if (hasReason(error, 'queue_not_found')) this.#cache.delete(name);
       throw error;

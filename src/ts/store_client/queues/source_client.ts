@@ -26,6 +26,16 @@ export interface SourceState {
   readonly partitions: number[];
 }
 
+/** The sources of a queue, and the queue and cluster to which they belong. */
+export interface SourceSurvey {
+  readonly queue: QueueEntry;
+  /** See `CatalogClient.identifyQueue`. */
+  readonly incarnation: string;
+  readonly sources: SourceState[];
+  /** Whether the queue's stores give verdicts, and take the aborts and signals of an outbox. */
+  readonly has_controls: boolean;
+}
+
 /** Sends the messages of durable sources, and shows and deletes such sources. */
 export class SourceClient {
   readonly #connection: QueueConnection;
@@ -83,19 +93,15 @@ export class SourceClient {
 
   /** Reads the sources of a queue, sorted by id. With an `id`, the result has only that source, if it exists. */
   list(name: string, id?: string, options?: CallOptions): Promise<SourceState[]> {
-    return this.#catalog.withQueue(name, options, async (queue) => {
-      await this.#check(queue, id, options);
-      const states = new Map<string, SourceState>();
-      await eachPartition(queue, async (index) => {
-        const { sources } = await this.#connection.callPartition('ListSources', { queue, index }, { id }, options);
-        for (const source of sources) {
-          const state = states.get(source.id) ?? { id: source.id, partitions: queue.partitions.map(() => 0) };
-          state.partitions[index] = source.last_sequence;
-          states.set(source.id, state);
-        }
-      });
-      return [...states.values()].sort((one, other) => (one.id < other.id ? -1 : 1));
-    });
+    return this.#catalog.withQueue(name, options, (queue) => this.#read(queue, id, options));
+  }
+
+  /** Reads all sources of a queue, and what tells their senders whether the queue was deleted or restored. */
+  async survey(name: string, options?: CallOptions): Promise<SourceSurvey> {
+    const { queue, incarnation } = await this.#catalog.identifyQueue(name, options);
+    const sources = await this.#read(queue, undefined, options);
+    const has_controls = await this.#connection.levels.has('source_controls', options, queue.partitions);
+    return { queue, incarnation, sources, has_controls };
   }
 
   /** Makes all partitions forget a source. */
@@ -106,6 +112,20 @@ export class SourceClient {
         this.#connection.callPartition('DeleteSource', { queue, index }, { id }, options),
       );
     });
+  }
+
+  async #read(queue: QueueEntry, id: string | undefined, options?: CallOptions): Promise<SourceState[]> {
+    await this.#check(queue, id, options);
+    const states = new Map<string, SourceState>();
+    await eachPartition(queue, async (index) => {
+      const { sources } = await this.#connection.callPartition('ListSources', { queue, index }, { id }, options);
+      for (const source of sources) {
+        const state = states.get(source.id) ?? { id: source.id, partitions: queue.partitions.map(() => 0) };
+        state.partitions[index] = source.last_sequence;
+        states.set(source.id, state);
+      }
+    });
+    return [...states.values()].sort((one, other) => (one.id < other.id ? -1 : 1));
   }
 
   async #check({ name, pub_id, partitions }: QueueEntry, id: string | undefined, options?: CallOptions): Promise<void> {

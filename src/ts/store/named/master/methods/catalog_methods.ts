@@ -18,6 +18,7 @@ import { countFitting } from '../../../../protocol/queues/queue_pages.js';
 import { checkConcurrency, checkStrictOrder, featuresOf, fromPatch } from '../../../../protocol/queues/settings.js';
 import type { QueueContext } from '../../context.js';
 import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
+import { incarnationOf } from '../../replicated/catalog/incarnation.js';
 import type { Handlers } from '../../service.js';
 import {
   type CatalogMaster,
@@ -49,7 +50,7 @@ export function catalogMethods(
   rooms: StoreRooms,
 ): Pick<Handlers, CatalogMethod> {
   const { machine, view } = context.options;
-  const reply = ({ after, created, removed_overrides = [] }: Change): QueueResponse => {
+  const reply = ({ after, created, removed_overrides = [] }: Change): Init<QueueResponse> => {
     if (after === undefined) {
       throw new QueueError(
         'queue_not_found',
@@ -98,7 +99,7 @@ export function catalogMethods(
       const directory = master.directory();
       const queue = directory.show(name) ?? (include_creating ? directory.find(name) : undefined);
       if (queue === undefined) throw queueNotFound(name);
-      return { queue: withoutCredentials(queue) };
+      return { queue: withoutCredentials(queue), incarnation: incarnationOf(machine.features(CATALOG_GROUP)) };
     },
     async UpdateQueue({ queue_uid }, { name, settings, if_version, change }) {
       const decide = (directory: Directory): QueueEntry => {
