@@ -1,6 +1,6 @@
 /** The keys of a message's rows in the inbox, which `once` and `claim` share. */
-import { inboxIdOf } from '../common/queue_api/inbox_id.js';
-import { Message } from '../sdk/working/message.js';
+import { withoutContinuations } from '../common/queue_api/identity.js';
+import { inboxIdOf, Message } from '../sdk/working/message.js';
 
 /** The primary keys of a message's rows in the inbox. The first one is that of its own id. */
 export type Rows = readonly [string[], ...string[][]];
@@ -9,12 +9,13 @@ export type Rows = readonly [string[], ...string[][]];
 export function claimKeyOf<Body>(message: Message<Body>): { inbox_id: string; step: string | null } {
   const { json, execution } = Message.leaseOf(message);
   // A program may keep a value of its own in `message.inboxId`.
-  const inbox_id = inboxIdOf(message, message.bytes, json.stable_id);
+  const inbox_id = inboxIdOf(message, json);
   const name = execution?.actions.current?.call.name;
   if (name === undefined) return { inbox_id, step: null };
   const version = execution?.journal.versionOf(name);
   // JSON escapes any line feed in the name, and the character NUL, which PostgreSQL's text cannot hold.
-  return { inbox_id, step: JSON.stringify(name).slice(1, -1) + (version ? `\n${version}` : '') };
+  const step = JSON.stringify(name).slice(1, -1) + (version ? `\n${version}` : '');
+  return { inbox_id: withoutContinuations(inbox_id), step };
 }
 
 /** A replay of its parent sends a child again under a new id. Workers of release 0.4.0 know only the row of the id. */

@@ -24,6 +24,9 @@ export interface ReceivedJson extends MessageJson {
   readonly last_attempt?: boolean;
   /** A child shares it with the one that a replay of its parent sends instead. */
   readonly stable_id?: string;
+  /** Only a message with stable keys has it. Its `inbox_id` cannot be derived from the other fields. */
+  readonly work_id?: string;
+  readonly inbox_id?: string;
   readonly keep_results?: boolean;
   readonly steps?: readonly StepJson[];
 }

@@ -62,7 +62,7 @@ const RECEIVED = new Table({
   id: [12, 'text'], sent_at: [13, 'text'], receipt: [14, 'text'], attempt: [15, 'uint'], isolate: [40, 'bool'],
   keep_results: [41, 'bool'], origin: [42, ORIGIN], buffer_type: [43, 'uint'], last_attempt: [44, 'bool'],
   steps: [45, STEP, 'list'], parent: [46, PARENT], stable_id: [47, 'text'], may_share: [48, 'bool'],
-  inbox_id: [49, 'text'], excluded: [50, 'bool'],
+  inbox_id: [49, 'text'], excluded: [50, 'bool'], idempotency_key: [51, 'text'], work_id: [52, 'text'],
 }, ['headers']);
 
 // biome-ignore format: the fields share lines.
@@ -103,7 +103,7 @@ const RECEIVE: Payloads = {
   call: new Table({
     group: [1, 'text'], max: [2, 'uint'], wait_ms: [3, 'uint'], lease_ms: [4, 'uint'], per_key: [5, 'uint'],
     worker: [6, 'text'], request_id: [7, 'text'], repeated: [8, 'bool'], cancel: [9, 'bool'],
-    suspects_held: [10, 'uint'],
+    suspects_held: [10, 'uint'], stable_keys: [11, 'bool'],
   }),
   reply: new Table({ messages: [1, RECEIVED, 'list'], lease_ms: [2, 'uint'] }, ['messages']),
 };

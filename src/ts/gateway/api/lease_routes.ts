@@ -1,7 +1,9 @@
 /** The routes with which workers receive and settle messages. */
 import { HOLD_SCOPES } from '../../common/queue_api/api_limits.js';
-import { inboxIdOf } from '../../common/queue_api/inbox_id.js';
+import { plainInboxId, stableInboxId } from '../../common/queue_api/identity.js';
 import { BATCH_MESSAGES_MAX, PROGRESS_BYTES_MAX, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
+import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
+import { keysOf } from '../../store_client/queues/delivery_keys.js';
 import { WATCH_MS } from '../../store_client/queues/lease_watcher.js';
 import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
 import type { AckResult, SettleResults } from '../../store_client/queues/settler.js';
@@ -10,7 +12,7 @@ import { listOfMessages } from './json_reply.js';
 import { MESSAGE_FIELDS, messageJson } from './message_json.js';
 import type { OperationCall } from './operation.js';
 import { invalidField, problemOf } from './problem.js';
-import { receiveMessages, watchLeases } from './receive.js';
+import { type ReceiveInput, receiveMessages, watchLeases } from './receive.js';
 import { OMISSION_NOTES } from './result_json.js';
 import { type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
@@ -43,6 +45,16 @@ export const Received = Type.Object(
     ),
     inbox_id: Type.Optional(
       Type.String({ description: 'Identifies the message to the SQL function `phxqueue.claim`.' }),
+    ),
+    idempotency_key: Type.Optional(
+      Type.String({ description: "The key to give a provider, so that this group's work has its effect once." }),
+    ),
+    work_id: Type.Optional(
+      Type.String({
+        description:
+          'Set for a message with stable keys. A client uses it instead of `id` in the keys of steps, and takes ' +
+          '`inbox_id` from this reply.',
+      }),
     ),
     excluded: Type.Optional(
       Type.Boolean({
@@ -90,6 +102,11 @@ const receive = route({
         description:
           'How many messages with `may_share` the process holds. Unless it is 0, `wait_ms` must be 0, and the reply ' +
           'has only messages that may run beside those.',
+      }),
+      stable_keys: Type.Boolean({
+        description:
+          'Declares that the worker takes its keys from `idempotency_key`, `work_id` and `inbox_id`. A queue with the ' +
+          'setting `stable_keys` refuses a receive without it.',
       }),
     }),
   ),
@@ -270,15 +287,19 @@ const release = route({
 export const LEASE_ROUTES: readonly Route[] = [receive, ack, nack, extend, release, watch];
 
 /** The reply to a receive. */
-export function receivedReply({ exchange }: OperationCall, all: readonly ReceivedMessage[]): object {
+export function receivedReply(
+  { exchange, body }: OperationCall & { readonly body: Pick<ReceiveInput, 'group'> },
+  all: readonly ReceivedMessage[],
+): object {
+  const { group = DEFAULT_GROUP } = body;
   const { payloads, delivers } = exchange;
   const takes_bytes = payloads !== undefined;
-  const convert = (each: ReceivedMessage): object => receivedJson(each, takes_bytes);
+  const convert = (each: ReceivedMessage): object => receivedJson(each, group, takes_bytes);
   const messages = takes_bytes && !delivers?.has_many_headers ? all.map(convert) : listOfMessages(all, convert);
   return { messages, lease_ms: all[0]?.lease_ms };
 }
 
-function receivedJson(message: ReceivedMessage, keeps_bytes: boolean): Static<typeof Received> {
+function receivedJson(message: ReceivedMessage, group: string, keeps_bytes: boolean): Static<typeof Received> {
   // `Object.assign` is much slower than these assignments.
   const json = messageJson(message, keeps_bytes) as Static<typeof Received>;
   json.receipt = message.receipt;
@@ -286,7 +307,13 @@ function receivedJson(message: ReceivedMessage, keeps_bytes: boolean): Static<ty
   json.isolate = message.isolate;
   json.last_attempt = message.last_attempt;
   if (message.parent?.stable_id) json.stable_id = message.parent.stable_id;
-  json.inbox_id = inboxIdOf(json, message.body, json.stable_id);
+  const { idempotency_key, work_id, continuations } = keysOf(message, group);
+  json.idempotency_key = idempotency_key;
+  if (work_id === undefined) json.inbox_id = plainInboxId(json, message.body, json.stable_id);
+  else {
+    json.inbox_id = stableInboxId(message, message.renewal, continuations);
+    json.work_id = work_id;
+  }
   if (message.may_share) json.may_share = true;
   if (message.excluded) json.excluded = true;
   if (message.keep_results) json.keep_results = true;

@@ -33,6 +33,8 @@ export interface ReceiveInput
   > {
   /** @default the caller's address */
   readonly worker?: string;
+  /** @default false */
+  readonly stable_keys?: boolean;
 }
 
 /** Leases the messages for one reply. Messages that do not reach the client are released, and so lose no attempt. */
@@ -66,6 +68,7 @@ export async function receiveLeases(
     is_first: !repeated,
     cancel: input.cancel,
     suspects_held: input.suspects_held,
+    stable_keys: input.stable_keys,
     worker,
     checkQueue,
     signal: exchange.signal,

@@ -34,7 +34,8 @@ type Receive = Structure<typeof RECEIVE>;
 /** ReceiveMessage. Messages that do not reach the client are released, and so lose no attempt. */
 export const ReceiveMessage: Action = queueAction('receive', RECEIVE, async (call, input) => {
   const options = await optionsOf(call, input);
-  const messages = await receiveMessages(call, call.name, options);
+  // The SQS API has no keys that a client could derive wrongly.
+  const messages = await receiveMessages(call, call.name, { stable_keys: true, ...options });
   if (messages.length === 0) return {};
   // A repeated attempt must get the same handles, so they cannot hold the present time.
   const now_ms = options.request_id === undefined ? call.context.clock.now_ms() : 0;

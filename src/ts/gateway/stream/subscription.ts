@@ -42,7 +42,7 @@ export class StreamSubscription implements SubscribeHandler {
 
   async run(call: SubscribeCall): Promise<unknown> {
     const { client, caller, exchange, params, body } = call;
-    const { group, max, per_key, lease_ms, request_id, repeated } = body;
+    const { group, max, per_key, lease_ms, request_id, repeated, stable_keys } = body;
     if (body.cancel) throw invalidField('cancel', 'applies only to RECEIVE');
     if (body.suspects_held) throw invalidField('suspects_held', 'applies only to RECEIVE');
     const worker = admitReceive(call, params.queue, body);
@@ -54,6 +54,7 @@ export class StreamSubscription implements SubscribeHandler {
       lease_ms,
       request_id,
       repeated,
+      stable_keys,
       worker,
       onDelivery,
       // Release 0.5.0 of the SDK would get such deliveries in the ordinary form, which is slower.

@@ -19,6 +19,9 @@ type ForwardedField = 'body' | 'headers' | 'buffer_type' | FieldsWith<{ kept: 'f
 export type StoredContent = Pick<QueueMessage, ForwardedField | StoredField | 'sent_at_ms' | 'origin'> &
   Partial<Pick<QueueMessage, 'parent'>>;
 
+/** The fields of a record that identify its work. */
+export type StoredIdentity = Pick<QueueMessage, 'has_stable_key' | 'work_id'>;
+
 /** Checks a message against the limits, and returns its size. Throws QueueError. */
 export function checkMessage(message: Init<QueueMessage>): number {
   if (message instanceof CheckedRecord) return message.bytes;
@@ -118,16 +121,16 @@ export function readLeased(
   receipt: string,
   lease_ms: number,
 ): ReturnType<typeof readStored> &
+  StoredIdentity &
   Omit<LeasedMessage, 'id' | 'lease' | 'message'> & { receipt: string; lease_ms: number } {
   const { id: sequence_number, attempt, isolate, first_received_at_ms, keep_results, last_attempt, steps } = leased;
-  const { body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant, parent } = decode(
-    'QueueMessage',
-    leased.message,
-  );
-  // biome-ignore format: one line for the message, and the others for its lease
+  const stored = decode('QueueMessage', leased.message);
+  const { body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant, parent } = stored;
+  // biome-ignore format: two lines for the message, and the others for its lease
   return {
     id, sequence_number, body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant, parent,
+    has_stable_key: stored.has_stable_key, work_id: stored.work_id,
     receipt, lease_ms, attempt, isolate, first_received_at_ms, keep_results, last_attempt, steps,
-    may_share: leased.may_share, excluded: leased.excluded,
+    may_share: leased.may_share, excluded: leased.excluded, renewal: leased.renewal,
   };
 }

@@ -1,5 +1,5 @@
 /** `step.run`: the attempts of one action, and the record of its value. */
-import { hash } from 'node:crypto';
+import { stepKey } from '../../common/queue_api/identity.js';
 import { RETRY_FIELDS } from '../../common/queue_api/message_fields.js';
 import { describeValue } from '../../common/text/describe.js';
 import { errorMessage } from '../../errors.js';
@@ -137,11 +137,10 @@ function backoffMs({ backoffMinMs, backoffMaxMs }: Retry, failures: number): num
   return Math.min(backoffMaxMs, Math.round(backoffMinMs * 2 ** (failures - 1) * (1 + Math.random() / 2)));
 }
 
-function newContext({ source: { id, group }, journal }: Execution, action: Action, attempt: number): StepContext {
-  const version = journal.versionOf(action.call.name);
-  const prefix = version && `${version}\n`;
+function newContext({ source, journal }: Execution, action: Action, attempt: number): StepContext {
+  const { name } = action.call;
   return {
-    idempotencyKey: hash('sha256', `${prefix}${id}\n${group}\n${action.call.name}`).slice(0, 32),
+    idempotencyKey: stepKey(source.work_id, source.group, name, journal.versionOf(name)),
     attempt,
     get signal() {
       return action.signal;

@@ -9,6 +9,8 @@ export interface StepSource {
   readonly queue: string;
   readonly group: string;
   readonly id: string;
+  /** What the keys of the steps derive from. It is the id, unless the message has stable keys. */
+  readonly work_id: string;
   /** Reports an error to the worker, if the message has one. */
   readonly onFailure: ((error: unknown) => void) | undefined;
   readonly worker: WorkerState | undefined;

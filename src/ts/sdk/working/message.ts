@@ -3,7 +3,7 @@
 import { foreignClass, shareClass } from '../../common/copies.js';
 import { asNumber } from '../../common/options/option_values.js';
 import { DEFAULT_PRIORITY, HOLD_SCOPES } from '../../common/queue_api/api_limits.js';
-import { inboxIdOf } from '../../common/queue_api/inbox_id.js';
+import { messageKey, plainInboxId } from '../../common/queue_api/identity.js';
 import { KIND_HEADER } from '../../common/queue_api/message_fields.js';
 import { describeValue } from '../../common/text/describe.js';
 import { bytesOf, type DecodedBody } from '../body.js';
@@ -14,7 +14,7 @@ import { OptionReader } from '../options.js';
 import type { MessageOptions } from '../sending/outgoing.js';
 import type { Session } from '../session.js';
 import { type MessageParent, type RecordedStep, toRecordedStep } from '../status.js';
-import { type MessageJson, toCamelCase } from '../wire.js';
+import { type MessageJson, type ReceivedJson, toCamelCase } from '../wire.js';
 import { mistake } from '../workflows/errors.js';
 import { Execution } from '../workflows/execution.js';
 import type { WorkerState } from '../workflows/source.js';
@@ -170,7 +170,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   #step: Step | undefined;
 
   static {
-    allowOwnValues(Message.prototype, ['inboxId', 'lastAttempt', 'step', 'steps']);
+    allowOwnValues(Message.prototype, ['idempotencyKey', 'inboxId', 'lastAttempt', 'step', 'steps']);
   }
 
   /** @internal */
@@ -213,7 +213,17 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
 
   /** Identifies the message to the SQL function `phxqueue.claim`. Unlike `id`, it survives an outbox's second send. */
   get inboxId(): string {
-    return inboxIdOf(this, this.bytes, this.#lease.json.stable_id);
+    return inboxIdOf(this, this.#lease.json);
+  }
+
+  /**
+   * The key to give a provider, so that this group's work has its effect once. It stays the same through retries,
+   * redrives and replays, and changes with `continueAsNew`. In a queue with `stableKeys` it also stays the same when a
+   * restore or a replay sends the work again under a new `id`. Inside a step, use the step's key.
+   */
+  get idempotencyKey(): string {
+    const { id, work_id = id, steps } = this.#lease.json;
+    return messageKey(work_id, this.group, steps?.find(({ kind }) => kind === 'start')?.continuations ?? 0);
   }
 
   /** The steps that were recorded before this delivery, if there are any. */
@@ -225,7 +235,11 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   /** The calls that make a handler a workflow: durable steps, waits and children. They need feature level 4. */
   get step(): Step {
     const [lease, { queue, group, id }, { session, worker }] = [this.#lease, this, this.#from];
-    lease.execution ??= new Execution({ session, queue, group, id, worker, onFailure: this.#onFailure }, lease);
+    const { work_id = id } = lease.json;
+    lease.execution ??= new Execution(
+      { session, queue, group, id, work_id, worker, onFailure: this.#onFailure },
+      lease,
+    );
     this.#step ??= newStep(lease.execution);
     return this.#step;
   }
@@ -381,6 +395,11 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   }
 }
 shareClass(Message, 'Message');
+
+/** The `inbox_id` of a delivery. An older node gives none, and neither does a record on the stream. */
+export function inboxIdOf<Body>(message: StoredMessage<Body>, { work_id, inbox_id, stable_id }: ReceivedJson): string {
+  return work_id === undefined ? plainInboxId(message, message.bytes, stable_id) : (inbox_id ?? work_id);
+}
 
 function readHold(options: PostponeOptions | undefined, { tenant }: MessageJson): PostponeOptions['hold'] {
   const { hold } = POSTPONE_OPTIONS.read(options);

@@ -9,7 +9,7 @@ import {
 } from '../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX, checkKey, LEASE_MS_MAX, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
 import { mapRecords } from '../../protocol/queues/many_headers.js';
-import { readLeased, readStored, type StoredContent } from '../../protocol/queues/message.js';
+import { readLeased, readStored, type StoredContent, type StoredIdentity } from '../../protocol/queues/message.js';
 import { checkReceiver } from '../../protocol/queues/push.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { RpcClient } from '../../rpc/client/client.js';
@@ -101,6 +101,11 @@ export interface ReceiveOptions extends CallOptions {
    */
   readonly push_revision?: number;
   /**
+   * Declares that the receiver derives its keys from the identity of the work. A queue with that setting needs it.
+   * @default false
+   */
+  readonly stable_keys?: boolean | undefined;
+  /**
    * Is told about the leases before they are returned, and takes over the duty to confirm them.
    * @default the client confirms them
    */
@@ -131,7 +136,7 @@ export interface Message extends StoredContent {
 }
 
 /** A leased message. */
-export interface ReceivedMessage extends Message {
+export interface ReceivedMessage extends Message, StoredIdentity {
   /** Settles this delivery. */
   readonly receipt: string;
   /** The duration of the lease. */
@@ -149,6 +154,8 @@ export interface ReceivedMessage extends Message {
   /** Whether the worker should store its handler's return value. */
   readonly keep_results: boolean;
   readonly first_received_at_ms: number;
+  /** Unless it is 0, a replay or a redrive has given the message new keys in this group. */
+  readonly renewal: number;
   /** The finished steps of the message's workflow. */
   readonly steps: readonly JournalEntry[];
 }
@@ -224,6 +231,7 @@ export class Receiver {
       is_first: options.is_first,
       subscription_id,
       push_revision,
+      stable_keys: options.stable_keys,
       suspects_held: suspects_held && Math.min(suspects_held, BATCH_MESSAGES_MAX),
       confirms: may_release,
     };

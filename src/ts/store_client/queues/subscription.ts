@@ -22,7 +22,7 @@ const CHANNEL_ID_BYTES_MAX = 200;
 
 /** Options of a subscription. `max` is its first limit. */
 export interface SubscriptionOptions
-  extends Pick<ReceiveOptions, 'max' | 'per_key' | 'lease_ms' | 'worker' | 'joins_partitions'> {
+  extends Pick<ReceiveOptions, 'max' | 'per_key' | 'lease_ms' | 'worker' | 'joins_partitions' | 'stable_keys'> {
   /** @default 'default' */
   readonly group?: string | undefined;
   /** The id of the first delivery, and whether an earlier request may have had it. See `ReceiveOptions`. */
@@ -205,7 +205,7 @@ export class Subscription {
 
   /** Resolves once the master's subscription has ended, to the last delivery if that has ended it. */
   #subscribe(own: Pick<OwnStore, 'subscribe'>, target: GroupOfQueue): Promise<Delivery | undefined> {
-    const { per_key = 1, lease_ms, worker } = this.#options;
+    const { per_key = 1, lease_ms, worker, stable_keys } = this.#options;
     const [offset, max] = [this.#delivered, this.#credit];
     const waited_ms = Number(this.#is_silent);
     const request_id = this.#request_id;
@@ -218,6 +218,7 @@ export class Subscription {
       waited_ms,
       worker: worker?.name,
       confirms: true,
+      stable_keys,
     };
     const first_limit = this.#limit;
     // The master measures the wait under this limit only from now on.
@@ -271,14 +272,14 @@ export class Subscription {
   }
 
   async #runChannels(target: GroupOfQueue, request_ids: string[], count: number): Promise<undefined> {
-    const { lease_ms, worker } = this.#options;
+    const { lease_ms, worker, stable_keys } = this.#options;
     const subscription_id = this.#receiver.newRequestId();
     const host: ChannelHost = {
       environment: this.#connection.environment,
       receiver: this.#receiver,
       policy: this.#policy,
       target,
-      request: { per_key: 1, lease_ms, worker: worker?.name, confirms: true, subscription_id },
+      request: { per_key: 1, lease_ms, worker: worker?.name, confirms: true, subscription_id, stable_keys },
       request_ids,
       master_wait_ms: target.queue.partitions.length === 1 ? MASTER_WAIT_MS : undefined,
       signal: this.#interruption.signal,
@@ -310,14 +311,14 @@ export class Subscription {
   }
 
   async #receive(wait_ms: number): Promise<Delivery | undefined> {
-    const { per_key, lease_ms, worker, joins_partitions } = this.#options;
+    const { per_key, lease_ms, worker, joins_partitions, stable_keys } = this.#options;
     const limit = { limit: this.#limit, at_ms: this.#limit_ms };
     // biome-ignore format: the fields share lines.
     const options = {
       group: this.#group, max: this.#credit, per_key, lease_ms, worker, request_id: this.#request_id,
       repeated: this.#is_in_doubt, wait_ms, master_wait_ms: MASTER_WAIT_MS,
       has_waited: this.#is_silent, signal: this.#interruption.signal, joins_partitions,
-      asks_at_end: wait_ms === RELAY_WAIT_MS,
+      asks_at_end: wait_ms === RELAY_WAIT_MS, stable_keys,
     };
     const leases = await this.#receiver.lease(this.#queue, options).catch(noneIfAborted);
     this.#is_in_doubt = this.#is_repeated;
