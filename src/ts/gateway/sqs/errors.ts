@@ -47,6 +47,7 @@ const NAMES: Readonly<Record<string, ErrorName>> = {
   invalid_receipt: 'ReceiptHandleIsInvalid',
   group_not_found: 'UnsupportedOperation',
   queue_in_use: 'UnsupportedOperation',
+  queue_protected: 'UnsupportedOperation',
   group_pushes: 'UnsupportedOperation',
   defined_in_files: 'UnsupportedOperation',
   upgrade_required: 'UnsupportedOperation',

@@ -9,6 +9,7 @@ const RETRYABLE = {
   schedule_not_found: false,
   queue_exists: false,
   queue_in_use: false,
+  queue_protected: false,
   group_pushes: false,
   defined_in_files: false,
   invalid_receipt: false,

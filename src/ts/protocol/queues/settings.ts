@@ -9,7 +9,7 @@ import {
   type SettingName,
 } from '../../common/queue_api/queue_settings.js';
 import type { GroupEntry, Init, QueueEntry, QueueSettings, SettingsPatch } from '../messages.js';
-import { checkArgument } from './errors.js';
+import { checkArgument, QueueError } from './errors.js';
 
 /** The group that a queue gets unless its creator lists others. */
 export const DEFAULT_GROUP = 'default';
@@ -145,6 +145,15 @@ export function checkStrictOrder(queue: QueueEntry): void {
     const rule = `${subject} excludes ${other}, which would let a later message pass: turn one of them off`;
     checkArgument(false, rule, 'strict_order');
   }
+}
+
+/** Throws `queue_protected` if a queue has the setting `protected`. `action` completes "so you cannot". */
+export function checkUnprotected({ name, settings }: QueueEntry, action: string): void {
+  if (settings?.protected !== true) return;
+  throw new QueueError(
+    'queue_protected',
+    `queue "${name}" is protected, so you cannot ${action}: turn "protected" off first`,
+  );
 }
 
 /** Converts a subset of the settings to its wire form. */

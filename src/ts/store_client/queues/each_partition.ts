@@ -52,7 +52,8 @@ export async function changeEachPartition<Progress>(
     return total;
   } catch (error) {
     const has_others = only_index === undefined && queue.partitions.length > 1;
-    const is_partly_done = total > 0 || (has_others && !hasReason(error, 'queue_not_found', 'group_not_found'));
+    const is_refused_by_all = hasReason(error, 'queue_not_found', 'group_not_found', 'queue_protected');
+    const is_partly_done = total > 0 || (has_others && !is_refused_by_all);
     throw is_partly_done && error instanceof QueueError ? new QueueError(error.reason, error.message, true) : error;
   }
 }

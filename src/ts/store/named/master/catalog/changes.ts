@@ -11,6 +11,7 @@ import {
   checkName,
   checkOverrides,
   checkSettings,
+  checkUnprotected,
   DEFAULT_GROUP,
   DEFAULT_SETTINGS,
   fromPatch,
@@ -84,6 +85,7 @@ export function updateQueue(directory: Directory, entry: QueueEntry, changes: Pa
 /** Starts the deletion of a named queue. */
 export function deleteQueue({ catalog }: Directory, entry: QueueEntry): QueueEntry {
   checkNamed(entry);
+  checkUnprotected(entry, 'delete it');
   const source = deadLetterSourceOf(catalog, entry);
   if (source !== undefined) {
     const problem = `queue "${entry.name}" is the dead_letter_queue of "${source.name}"`;
@@ -152,6 +154,7 @@ export function setKinds({ catalog }: Directory, entry: QueueEntry, { name, kind
 
 /** Deletes a group. A pub loses its entry with its last lease group, so that its items are no longer copied. */
 export function deleteGroup(entry: QueueEntry, group: GroupEntry): QueueEntry {
+  checkUnprotected(entry, `delete its group "${group.name}"`);
   const groups = entry.groups.filter((each) => each !== group);
   if (entry.pub_id !== 0 && groups.length === 0) return { ...entry, groups, state: EntryState.DELETING };
   return updated(entry, { groups });

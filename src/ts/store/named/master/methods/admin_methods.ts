@@ -8,6 +8,7 @@ import {
   checkName,
   checkOverrides,
   checkSettings,
+  checkUnprotected,
   featuresOf,
   fromPatch,
   toStoredKinds,
@@ -106,6 +107,7 @@ export function adminMethods(context: QueueContext, reader: RecordReader): Pick<
     async PurgeGroup(target, { forget_dedup_ids, change }) {
       const { earlier, record } = admitForGroup(context, target, change, 'purge');
       if (earlier !== undefined) return { count: countOf(earlier) };
+      checkUnprotected(context.partition(target).queue, 'purge it without a tenant or a key');
       return { count: await context.apply(target, 'purge', { forget_dedup_ids, change: record }) };
     },
     PurgeMatching: (target, request) => purgeMatching(context, target, request),
