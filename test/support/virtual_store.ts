@@ -14,6 +14,7 @@ import { StoreRenewal } from '../../src/ts/store/backup/renewal.js';
 import type { PubView } from '../../src/ts/store/config/queue_view.js';
 import type { NamedQueuesOptions } from '../../src/ts/store/named/context.js';
 import { NamedQueues } from '../../src/ts/store/named/named_queues.js';
+import { raisedCounter } from '../../src/ts/store/named/replicated/counter_floor.js';
 import { QueueService } from '../../src/ts/store/named/service.js';
 import type { Finding } from '../../src/ts/store/shared/findings.js';
 import { ProposeGate } from '../../src/ts/store/shared/propose_gate.js';
@@ -197,7 +198,8 @@ export class VirtualStore {
     return (pause?: RestorePause, rejoins = true) => {
       machine.restore(0, snapshot, retention);
       machine.restored(0);
-      new StoreRenewal(this.store_id, 1, (counter) => counter + 2 ** 33, pause).renew(machine.group(0), rejoins);
+      const raise = (counter: number) => raisedCounter(counter, this.#cluster.clock.wall_ms());
+      new StoreRenewal(this.store_id, 1, raise, pause).renew(machine.group(0), rejoins);
       this.checkpoint();
       this.log.corrupt.clear();
       this.restart();

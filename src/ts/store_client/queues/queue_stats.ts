@@ -18,6 +18,7 @@ const SUMMED = [
   'in_flight',
   'delayed',
   'dead',
+  'history_lost',
   'blocked_keys',
   'held_tenants',
   'workers',

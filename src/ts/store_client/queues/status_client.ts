@@ -1,4 +1,4 @@
-import { cutText } from '../../common/text/error_text.js';
+import { cutText, HISTORY_LOST } from '../../common/text/error_text.js';
 import { Backoff } from '../../common/time/backoff.js';
 import { sleep } from '../../common/time/environment.js';
 import type { MessagesResponse, QueueEntry, Removal, ScanProgress } from '../../protocol/messages.js';
@@ -260,10 +260,12 @@ export class StatusClient {
       const counts = (await readStats(this.#connection, queue, options)).groups.filter(({ name }) =>
         groups.includes(name),
       );
-      const sum = (field: 'dead' | 'dead_lettered'): number => counts.reduce((total, each) => total + each[field], 0);
+      const sum = (field: 'dead' | 'dead_lettered' | 'history_lost'): number =>
+        counts.reduce((total, each) => total + each[field], 0);
       wanted ??= sum('dead_lettered');
-      const gone = sum('dead_lettered') - sum('dead');
-      if (sum('dead') === 0 || gone >= wanted) return true;
+      const moving = sum('dead') - sum('history_lost');
+      const gone = sum('dead_lettered') - moving;
+      if (moving === 0 || gone >= wanted) return true;
       if (gone > moved) [moved, until_ms] = [gone, environment.monotonic_ms() + MOVING_WAIT_MS];
       else if (environment.monotonic_ms() >= until_ms) return false;
       await sleep(environment, PAUSE_MS);
@@ -333,8 +335,8 @@ export function locate(
 
 /** Whether an abort holds in one of its groups, and has left no dead letter that a worker could still get. */
 function isAbortApplied({ settings }: QueueEntry, statuses: FoundMessage['groups']): boolean {
-  const has_open_letter = statuses.some(({ state, details }) => {
-    if (details?.outcome !== 'dead_lettered') return false;
+  const has_open_letter = statuses.some(({ state, reason, details }) => {
+    if (details?.outcome !== 'dead_lettered' || reason === HISTORY_LOST) return false;
     return Boolean(settings?.dead_letter_queue) || (state === 'dead' && !details.abort_requested);
   });
   return !has_open_letter && statuses.some(({ details }) => details?.outcome === 'aborted' || details?.abort_requested);

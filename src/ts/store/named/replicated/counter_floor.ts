@@ -7,6 +7,7 @@
 import { levelOf } from '../../../common/queue_api/feature_levels.js';
 import { SectionReader, SectionWriter } from '../../shared/sections.js';
 import type { Feature } from '../../state/feature.js';
+import { markMayHaveRun } from './leases/control/lost_history.js';
 import { DeliveryState } from './leases/delivery.js';
 import type { LeaseGroup } from './leases/lease_group.js';
 import type { MessageTable } from './leases/message_table.js';
@@ -52,8 +53,12 @@ export function raisedCounter(counter: number, time_ms: number): number {
   return Math.max(counter + COUNTER_GAP_MIN, (Math.min(time_ms, END_MS) - EPOCH_MS) * COUNTS_PER_MS);
 }
 
-/** Continues the ids and lease numbers of a partition that has gone back in time at the values that `raise` returns. */
+/**
+ * Prepares a partition that has gone back in time. It continues the ids and lease numbers at the values that `raise`
+ * returns, and marks the messages that may have run meanwhile.
+ */
 export function skipCounters(partition: Partition, raise: (counter: number) => number): void {
+  markMayHaveRun(partition, EPOCH_MS + raise(0) / COUNTS_PER_MS);
   partition.skipPositions(raise(partition.end_position));
   for (const group of partition.groups.values()) endLeases(group, raise(group.leases.last));
 }

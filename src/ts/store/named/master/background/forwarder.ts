@@ -11,6 +11,7 @@ import { readQueueEntry } from '../../../../store_client/queues/catalog_outage.j
 import type { QueueConnection } from '../../../../store_client/queues/connection.js';
 import { type QueueContext, RefusalError } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
+import { hasLettersToMove } from '../../replicated/leases/control/lost_history.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { type Backlog, type BacklogTools, firstRefs, partitionKey } from '../forwarding/backlog.js';
 import { deadLetterBacklog } from '../forwarding/dead_letter_backlog.js';
@@ -86,8 +87,8 @@ export class Forwarder {
       if (to.notices.refs.count > 0) this.#start(noticeBacklog(this.tools, partition, to));
     }
     if (partition.settings.dead_letter_queue === '') return;
-    for (const [group_id, { dead }] of partition.groups) {
-      if (dead.count > 0) this.#start(deadLetterBacklog(this.tools, partition, group_id));
+    for (const [group_id, group] of partition.groups) {
+      if (hasLettersToMove(group)) this.#start(deadLetterBacklog(this.tools, partition, group_id));
     }
   }
 

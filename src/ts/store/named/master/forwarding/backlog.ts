@@ -21,7 +21,7 @@ export interface Backlog {
   /** The `partitionKey` of the target, if all messages have the same one. */
   readonly target?: string;
   /** The messages that wait now, oldest first. Their positions are their sequence numbers. */
-  refsIn(partition: Partition): MessageTable | undefined;
+  refsIn(partition: Partition): Pick<MessageTable, 'count' | 'from'> | undefined;
   /** Reads the oldest messages, and addresses them. */
   read(partition: Partition, refs: readonly MessageRef[]): Promise<Batch>;
 }

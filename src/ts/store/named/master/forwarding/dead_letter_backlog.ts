@@ -9,6 +9,8 @@ import { forwardedCopy } from '../../../../protocol/queues/message.js';
 import { earlierOrigins } from '../../../../protocol/queues/origins.js';
 import { partitionOfKey } from '../../../../store_client/queues/partitioning.js';
 import { targetOf } from '../../context.js';
+import { isLostLetter, lostLetterCount } from '../../replicated/leases/control/lost_history.js';
+import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { readLastErrors } from '../results/dead_letter_search.js';
 import { reasonOf } from '../results/settlement.js';
@@ -31,19 +33,26 @@ export function deadLetterBacklog(tools: BacklogTools, holder: Partition, group_
   const source = `${holder.queue.queue_uid}/${holder.index}/${group_id}`;
   const removeThrough = async (position: number): Promise<void> => {
     const before = position + 1;
-    const command = context.find(from)?.control?.workflows ? { before, is_forwarded: true } : { before };
+    const present = (): LeaseGroup | undefined => context.find(from)?.groups.get(group_id);
+    const has_details = present()?.workflows || present()?.control?.lost_letters;
+    const command = has_details ? { before, is_forwarded: true } : { before };
     // One command may run out of steps before it has removed them all.
     do await context.apply(from, 'dead_letters', command);
-    while ((context.find(from)?.groups.get(group_id)?.dead.first?.position ?? before) < before);
+    while ((present()?.dead.firstFrom(passedBefore(present()))?.position ?? before) < before);
   };
   return {
     kind: DEAD_LETTERS,
     id: source,
     from,
     queue: name,
-    refsIn: ({ settings, groups }) => (settings.dead_letter_queue === name ? groups.get(group_id)?.dead : undefined),
-    async read(partition, refs) {
+    refsIn({ settings, groups }) {
+      const group = groups.get(group_id);
+      if (group === undefined || settings.dead_letter_queue !== name) return undefined;
+      return { count: group.dead.count - lostLetterCount(group), from: () => group.dead.from(passedBefore(group)) };
+    },
+    async read(partition, oldest) {
       const group = partition.group(group_id);
+      const refs = oldest.filter(({ id }) => !isLostLetter(group, id));
       const keeps_all = context.hasFeature(context.paxosGroupOf(from), 'complete_returns');
       const failed_steps = refs.map(({ id }) => group.workflows?.journals.failedStepOf(group, id));
       const [messages, errors, step_names, target] = await Promise.all([
@@ -87,4 +96,9 @@ export function deadLetterBacklog(tools: BacklogTools, holder: Partition, group_
       return { sends: Array.from(sends, ([index, request]) => ({ queue: target, index, request })), removeThrough };
     },
   };
+}
+
+/** The position before which a group has no dead letters left but those that stay in it. */
+function passedBefore(group: LeaseGroup | undefined): number {
+  return group?.control?.lost_letters?.passed_before ?? 0;
 }

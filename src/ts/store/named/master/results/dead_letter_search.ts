@@ -1,10 +1,11 @@
 /** Finds, redrives and drops the dead letters whose last error contains a text. */
-import { withoutStack } from '../../../../common/text/error_text.js';
+import { HISTORY_LOST, withoutStack } from '../../../../common/text/error_text.js';
 import type { Init, MatchingDeadRequest, QueueTarget, ScanResponse } from '../../../../protocol/messages.js';
 import { checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import { checkBatch } from '../../../../protocol/queues/limits.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
+import { isLostLetter } from '../../replicated/leases/control/lost_history.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import { optionalHash } from '../workflows/names.js';
@@ -50,7 +51,9 @@ export async function readLastErrors(
   const stored = dead.flatMap(({ position }) => group.reasons.get(position) ?? []);
   const records = await reader.read(queue_id, stored);
   const errors = new Map(stored.map(({ position }, at) => [position, Buffer.from(records[at] ?? []).toString()]));
-  return dead.map(({ position }) => errors.get(position) ?? LEASE_EXPIRED);
+  return dead.map(
+    ({ id, position }) => errors.get(position) ?? (isLostLetter(group, id) ? HISTORY_LOST : LEASE_EXPIRED),
+  );
 }
 
 /** Handles a RemoveMatchingDead request. */

@@ -3,6 +3,7 @@
  * changes that an operator makes because of them. This file turns a status into the element of a reply.
  */
 import { hash } from 'node:crypto';
+import { HISTORY_LOST } from '../../../../common/text/error_text.js';
 import {
   type ChildCounts,
   decode,
@@ -99,13 +100,14 @@ export class Reporter {
       const { abort_requested, replaced_by, started_ms, finished_ms, blocked_by, blocks_key } = status;
       const control = { abort_requested, replaced_by, started_ms, finished_ms, blocked_by, blocks_key };
       const names = steps && { waiting_step: nameAt(steps.waiting_step), failed_step: nameAt(steps.failed_step) };
+      const last_error = status.is_history_lost ? HISTORY_LOST : errorAt(reason);
       const result = status.result === null ? undefined : contents.get(status.result);
       return {
         id: ref.id,
         group_id,
         state,
         attempts: ref.attempts,
-        reason: state === 'dead' || reason !== null ? reasonOf(errorAt(reason)) : '',
+        reason: state === 'dead' || reason !== null ? reasonOf(last_error) : '',
         message: at < with_record ? records[at] : undefined,
         details: {
           outcome,

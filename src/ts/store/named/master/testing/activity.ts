@@ -2,8 +2,10 @@
  * This folder serves `untilIdle` and `skipWaits` of phxqueue/testing (docs/internals/workflows.md). This file tells
  * whether a partition has work.
  */
+
 import type { Activity } from '../../../../protocol/messages.js';
 import type { Times } from '../../replicated/leases/command.js';
+import { hasLettersToMove } from '../../replicated/leases/control/lost_history.js';
 import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { Partition } from '../../replicated/leases/partition.js';
@@ -45,7 +47,7 @@ function messagesInTransit({ waiting_sends, control, settings, groups, returning
   if (target !== undefined) return `a message has yet to reach queue "${target.queue}"`;
   for (const { queue, notices } of control?.workflows?.children.senders.values() ?? [])
     if (notices.count > 0) return `the outcome of a child has yet to reach queue "${queue}"`;
-  if (settings.dead_letter_queue !== '' && [...groups.values()].some(({ dead }) => dead.count > 0))
+  if (settings.dead_letter_queue !== '' && [...groups.values()].some(hasLettersToMove))
     return `a dead letter has yet to reach queue "${settings.dead_letter_queue}"`;
   return returning.count > 0 ? 'a redriven message has yet to reach its queue' : undefined;
 }

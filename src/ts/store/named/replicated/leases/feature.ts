@@ -306,9 +306,11 @@ function removeDeadLetters(
   selected.push(...positions.flatMap((position) => group.dead.get(position) ?? []));
   const steps = now.steps();
   steps.take(selected.length);
-  for (const ref of group.dead.from(0)) {
+  const staying = is_forwarded ? group.control?.lost_letters : undefined;
+  for (const ref of group.dead.from(staying?.passed_before ?? 0)) {
     if (ref.position >= before || !steps.take()) break;
-    selected.push(ref);
+    if (staying?.ids.has(ref.id)) staying.passed_before = ref.position + 1;
+    else selected.push(ref);
   }
   // Redriven messages of one key keep the order in which they died.
   selected.sort((one, other) => one.position - other.position);

@@ -259,6 +259,7 @@ export abstract class LeaseGroup {
   removeDeadLetter(ref: MessageRef, redrive: boolean, wall_ms: number): void {
     this.dead.remove(ref.position);
     this.reasons.remove(ref.position);
+    this.control?.lost_letters?.ids.delete(ref.id);
     if (redrive) this.enterAgain(ref, wall_ms);
     else this.source.control?.deadLetterDropped(ref.id);
   }

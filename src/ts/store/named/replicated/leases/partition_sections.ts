@@ -3,6 +3,7 @@
  * in this table, and the partition's own codec stays as it is.
  */
 import { decodeSections, SectionReader, SectionWriter, sectionParts } from '../../../shared/sections.js';
+import { LostLetters } from './control/lost_history.js';
 import type { Partition } from './partition.js';
 
 /** The codec of one section. */
@@ -34,6 +35,24 @@ const SECTIONS: Readonly<Record<string, PartitionSection>> = {
     isUsed: ({ control }) => control !== null && control.may_have_run.count > 0,
     encode: ({ control }, writer) => control?.may_have_run.encode(writer),
     decode: (partition, reader) => partition.useControl().may_have_run.decode(reader),
+  },
+  lost_letters: {
+    isUsed: ({ shared }) => shared?.groups.some(({ control }) => control?.lost_letters) === true,
+    encode({ groups }, writer) {
+      for (const [group_id, { control }] of groups) {
+        if (!control?.lost_letters) continue;
+        writer.reserve(4);
+        writer.u32(group_id);
+        control.lost_letters.encode(writer);
+      }
+    },
+    decode(partition, reader) {
+      while (reader.left > 0) {
+        const control = partition.useControl().of(partition.laneGroup(reader.u32()));
+        control.lost_letters = new LostLetters();
+        control.lost_letters.decode(reader);
+      }
+    },
   },
 };
 

@@ -2,6 +2,7 @@
 import { type MessageOutcome, ResultNote } from '../../../../protocol/queues/methods.js';
 import { WAITING_FOR, type WaitKind } from '../../../../protocol/queues/workflows.js';
 import type { Times } from './command.js';
+import { isLostLetter } from './control/lost_history.js';
 import { type Delivery, DeliveryState } from './delivery.js';
 import { tenantOf } from './lanes/lane.js';
 import { LaneGroup } from './lanes/lane_group.js';
@@ -38,6 +39,8 @@ export interface MessageStatus {
   readonly failures: readonly Failure[];
   /** Whether the store had no space for some errors. */
   readonly errors_omitted: boolean;
+  /** Set for the dead letter `history_lost`, which has no stored error. */
+  readonly is_history_lost?: boolean;
   /** The last error of a dead letter, unless its last lease expired, or the reason of an abort. */
   readonly reason?: RecordLocation | undefined;
   /** A `ResultNote` about the result. */
@@ -105,7 +108,10 @@ export function statusOf(
 
 function deadStatus(group: LeaseGroup | undefined, dead: MessageRef): Progress {
   const blocking = group?.placeholderOf(dead) && { blocks_key: true };
-  return { state: 'dead', ref: dead, outcome: 'dead_lettered', reason: group?.reasons.get(dead.position), ...blocking };
+  const cause = isLostLetter(group, dead.id)
+    ? { is_history_lost: true }
+    : { reason: group?.reasons.get(dead.position) };
+  return { state: 'dead', ref: dead, outcome: 'dead_lettered', ...cause, ...blocking };
 }
 
 function withDetails(group: LeaseGroup | undefined, progress: Progress, dead?: MessageRef): MessageStatus {
@@ -114,7 +120,7 @@ function withDetails(group: LeaseGroup | undefined, progress: Progress, dead?: M
   const summary = outcomes?.summary(id);
   const has_result = summary?.ending === 'acknowledged' && progress.outcome === 'acknowledged';
   const failures = outcomes?.failures(id) ?? [];
-  if (dead !== undefined && failures.length === 0) {
+  if (dead !== undefined && failures.length === 0 && !progress.is_history_lost) {
     // A dead letter outlasts the history, and then has only its last error.
     failures.push({ attempt: dead.attempts, at_ms: dead.time_ms, location: progress.reason ?? null });
   }
@@ -133,7 +139,10 @@ function controlDetails(group: LeaseGroup | undefined, { ref, state, outcome }: 
   return {
     ...(outcome === 'dead_lettered' && group?.isAbortRequested(ref.id) && { abort_requested: true }),
     ...(caught && { abort_requested: true, reason: caught.length > 0 ? caught : undefined }),
-    ...(abort && { abort_requested: state === 'in_flight', reason: abort.length > 0 ? abort : undefined }),
+    ...(abort && {
+      abort_requested: state === 'in_flight' || state === 'delayed',
+      reason: abort.length > 0 ? abort : undefined,
+    }),
     ...(times && { started_ms: times.started_ms, finished_ms: times.finished_ms }),
   };
 }
@@ -148,6 +157,8 @@ function endedStatus(
   const ref = delayed ?? shared[0];
   if (control === null || ref === undefined || group?.unsettled.get(id) !== undefined) return undefined;
   const abort = group?.control?.aborts.get(id);
+  // Such a message becomes the dead letter `history_lost` when it is due.
+  if (abort !== undefined && delayed !== undefined && control.may_have_run.has(id)) return undefined;
   if (abort?.awaits_redrive === 0 || (group === undefined && control.aborted.has(ref.position))) {
     return { state: 'settled', ref: { ...ref, attempts: abort?.attempts ?? 0 }, outcome: 'aborted' };
   }

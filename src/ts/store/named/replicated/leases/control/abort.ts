@@ -6,9 +6,15 @@ import type { CommandContext } from '../command.js';
 import type { LaneGroup } from '../lanes/lane_group.js';
 import type { Partition } from '../partition.js';
 import { statusesOf } from '../status.js';
+import { withKnownHistory } from './lost_history.js';
 
 /** Aborts a message in a group, or in all if `group_id` is 0. Returns 1 if the abort is its first in one of them. */
 export function applyAbort(partition: Partition, group_id: number, command: AbortCommand, now: CommandContext): number {
+  const run = (): number => abort(partition, group_id, command, now);
+  return command.never_began ? withKnownHistory(partition, command.id, run) : run();
+}
+
+function abort(partition: Partition, group_id: number, command: AbortCommand, now: CommandContext): number {
   const { id, is_forced } = command;
   const only = group_id === 0 ? undefined : partition.laneGroup(group_id);
   const dead_in = groupsWithDeadLetter(partition, id, now).filter((group) => group === (only ?? group));

@@ -6,11 +6,12 @@ import { finishRestart } from '../../workflows/restarts.js';
 import { PositionSet } from '../collections/position_set.js';
 import { type Delivery, DeliveryState } from '../delivery.js';
 import type { LaneGroup } from '../lanes/lane_group.js';
-import { ABORTED } from '../lease_numbers.js';
+import { ABORTED, LOST } from '../lease_numbers.js';
 import type { MessageRef, RecordLocation } from '../message_ref.js';
 import type { Details } from '../outcomes.js';
 import type { Partition } from '../partition.js';
 import { LOCATION, locationOf, NO_RECORD, RowTable } from '../row_table.js';
+import { addLostLetter, isLostLetter, type LostLetters } from './lost_history.js';
 
 /**
  * The key is the message's id, and the record is the reason. No handler can catch an abort that `is_forced`. One that
@@ -34,6 +35,8 @@ export class GroupControl {
   readonly replayed = new PositionSet();
   /** With `keep_results`: the times of each message's last attempt. */
   readonly times = new RowTable(TIMES);
+  /** Null until the group has had a dead letter `history_lost`. It has a snapshot section of its own. */
+  lost_letters: LostLetters | null = null;
   /** The ids of the aborted messages that are still delayed. It is derived when it is first needed, and not replicated. */
   #aborted_delays: Set<number> | null = null;
   readonly #partition: Partition;
@@ -46,9 +49,8 @@ export class GroupControl {
 
   /** The size with which this state counts against `STATE_BYTES_MAX`. */
   get state_bytes(): number {
-    return (
-      this.aborts.state_bytes + this.times.state_bytes + this.aborted.bytes + this.gaps.bytes + this.replayed.bytes
-    );
+    const set_bytes = this.aborted.bytes + this.gaps.bytes + this.replayed.bytes + (this.lost_letters?.ids.bytes ?? 0);
+    return this.aborts.state_bytes + this.times.state_bytes + set_bytes;
   }
 
   /** The number of delayed messages that the group has aborted and not purged. They stay for the other groups. */
@@ -194,16 +196,24 @@ export class GroupControl {
     return ids;
   }
 
-  /** Removes an aborted message from the group. A lease that it still has remains good for an ack. */
+  /**
+   * Removes an aborted message from the group. A lease that it still has remains good for an ack, unless the message
+   * becomes the dead letter `history_lost`.
+   */
   endIfAborted(id: number): void {
     if (!this.isAborted(id)) return;
     const group = this.#group;
     const delivery = group.unsettled.get(id);
-    if (delivery !== undefined) group.endLease(delivery, ABORTED);
+    const may_have_run = this.#partition.mayHaveRun(id);
+    if (delivery !== undefined) group.endLease(delivery, may_have_run ? LOST : ABORTED);
+    let withdrawn: MessageRef | undefined;
     for (const ref of this.#partition.messages.withId(id)) {
       this.#skip(ref);
-      if (group.holds(ref.position)) group.withdrawFrom(ref);
+      if (!group.holds(ref.position)) continue;
+      group.withdrawFrom(ref);
+      withdrawn = ref;
     }
+    if (may_have_run && withdrawn !== undefined) this.#endAsLostLetter(withdrawn);
     if (this.#aborted_delays !== null) {
       if (this.#isCounted(this.#partition.delayed.table.firstWithId(id))) this.#aborted_delays.add(id);
       else this.#aborted_delays.delete(id);
@@ -268,6 +278,14 @@ export class GroupControl {
   /** A replay that has yet to clear a journal would clear its abort too. */
   #awaitsReplay(id: number): boolean {
     return this.replayed.count > 0 && this.#partition.copiesOf(id).some(({ position }) => this.replayed.has(position));
+  }
+
+  /** The abort stays with the dead letter, so a redrive runs nothing. */
+  #endAsLostLetter(ref: MessageRef): void {
+    const abort = this.aborts.get(ref.id);
+    if (abort === undefined || isLostLetter(this.#group, ref.id)) return;
+    this.aborts.put({ ...abort, awaits_redrive: 1 });
+    addLostLetter(this.#partition, this.#group, ref, abort.attempts);
   }
 
   #isCounted(delayed: MessageRef | undefined): boolean {

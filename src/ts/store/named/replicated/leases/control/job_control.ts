@@ -222,7 +222,7 @@ export class JobControl {
     this.workflows?.review(id);
     const has_abort =
       hasFeature(this.#partition.level, 'lasting_aborts') && this.#groups.some(({ control }) => control?.isAborted(id));
-    if (has_abort || this.#retries.has(id) || this.#hasDedupId(id)) this.forgetIfGone(id);
+    if (has_abort || this.#retries.has(id) || this.#hasDedupId(id) || this.may_have_run.has(id)) this.forgetIfGone(id);
   }
 
   /** Makes the next ticks look for the rows of messages or groups that were removed all at once. */
@@ -243,7 +243,8 @@ export class JobControl {
     ];
     for (const { control } of this.#groups) if (control !== null) tables.push(control.aborts.refs, control.times.refs);
     while (this.#unswept_from !== NONE && steps.take()) {
-      const id = Math.min(...tables.map((table) => table.firstFrom(this.#unswept_from)?.position ?? NONE));
+      const firsts = tables.map((table) => table.firstFrom(this.#unswept_from)?.position ?? NONE);
+      const id = Math.min(this.may_have_run.firstFrom(this.#unswept_from), ...firsts);
       this.#unswept_from = id + 1;
       if (id === NONE) return;
       this.workflows?.review(id);
@@ -281,6 +282,8 @@ export class JobControl {
   #forget(id: number): void {
     this.workflows?.review(id);
     for (const { control } of this.#groups) control?.forget(id);
+    if (this.may_have_run.has(id) && !this.#groups.some(({ dead }) => dead.firstWithId(id)))
+      this.may_have_run.delete(id);
     // A dead letter outlasts the history, and needs its settings and its `dedup_id` again after a redrive.
     const keeps_dedup_id = hasFeature(this.#partition.level, 'lasting_dedup_ids') && this.#hasDedupId(id);
     const is_dead = (keeps_dedup_id || this.#retries.has(id)) && this.#groups.some(({ dead }) => dead.firstWithId(id));

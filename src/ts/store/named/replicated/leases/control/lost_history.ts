@@ -1,0 +1,91 @@
+/**
+ * A restore forgets what the lost cluster did after the backup. If a message that may have run in that time is aborted,
+ * no journal says what is left to undo. It therefore ends as the dead letter `history_lost` instead of as aborted.
+ */
+import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
+import { PositionSet } from '../collections/position_set.js';
+import type { LaneGroup } from '../lanes/lane_group.js';
+import type { LeaseGroup } from '../lease_group.js';
+import { type MessageRef, movedRef, withKind } from '../message_ref.js';
+import { NO_DETAILS } from '../outcomes.js';
+import type { Partition } from '../partition.js';
+
+/**
+ * A group's dead letters `history_lost`. They stay out of the `dead_letter_queue`, whose workers would take a cancelled
+ * message for a failed one, and compensate for it.
+ */
+export class LostLetters {
+  /** The ids of their messages, each of which has no other dead letter in the group. */
+  readonly ids = new PositionSet();
+  /** The forwarder has passed the dead letters below this position, so it need not examine them again. */
+  passed_before = 0;
+
+  /** Writes `passed_before u64` and the ids. */
+  encode(writer: SectionWriter): void {
+    writer.reserve(8);
+    writer.u64(this.passed_before);
+    this.ids.encode(writer);
+  }
+
+  /** Fills an empty state. Throws LOG_CORRUPT. */
+  decode(reader: SectionReader): void {
+    this.passed_before = reader.u64();
+    this.ids.decode(reader);
+  }
+}
+
+/** Whether a group's dead letter of a message is one with `history_lost`. */
+export function isLostLetter(group: LeaseGroup | undefined, id: number): boolean {
+  return group?.control?.lost_letters?.ids.has(id) === true;
+}
+
+/** The number of a group's dead letters `history_lost`. */
+export function lostLetterCount({ control }: LeaseGroup): number {
+  return control?.lost_letters?.ids.count ?? 0;
+}
+
+/** Whether a group has dead letters that a `dead_letter_queue` would take. */
+export function hasLettersToMove(group: LeaseGroup): boolean {
+  return group.dead.count > lostLetterCount(group);
+}
+
+/**
+ * Marks the unfinished messages and the dead letters of a partition that has gone back in time, if its queue has
+ * `stable_keys`. A message that is still not due at `restored_ms` cannot have begun.
+ */
+export function markMayHaveRun(partition: Partition, restored_ms: number): void {
+  if (!partition.settings.stable_keys) return;
+  const mark = (refs: Iterable<MessageRef>): void => {
+    for (const { id } of refs) partition.useControl().may_have_run.add(id);
+  };
+  for (const group of partition.shared?.groups ?? []) {
+    mark(group.refsIn(group.waiting, 0));
+    mark(group.refsIn(group.taken, 0));
+    mark(group.dead.from(0));
+    if (group.filter !== null) mark(group.refsIn(group.filter.unexamined, 0));
+  }
+  if (partition.groups.size === 0) mark(partition.messages.from(partition.history_end));
+  for (const ref of partition.delayed.table.from(0)) if (ref.time_ms <= restored_ms) mark([ref]);
+}
+
+/** Runs an abort whose sender knows that the message never began, so that the message can end as aborted. */
+export function withKnownHistory<Result>({ control }: Partition, id: number, abort: () => Result): Result {
+  const was_marked = control?.may_have_run.delete(id) === true;
+  const result = abort();
+  // The message may have begun in a group that this abort leaves out.
+  if (was_marked) control?.may_have_run.add(id);
+  return result;
+}
+
+/** Turns a message that an abort has just discarded into the dead letter `history_lost`. */
+export function addLostLetter(partition: Partition, group: LaneGroup, ref: MessageRef, attempts: number): void {
+  const { wall_ms } = partition;
+  const control = partition.useControl().of(group);
+  for (const earlier of group.dead.withId(ref.id)) group.removeDeadLetter(earlier, false, wall_ms);
+  group.dead.append(withKind(movedRef(ref, partition.newPosition(), wall_ms, attempts), ref.kind_hash));
+  control.lost_letters ??= new LostLetters();
+  control.lost_letters.ids.add(ref.id);
+  group.ledger.outcomes.discarded -= 1;
+  group.ledger.outcomes.dead_lettered += 1;
+  group.outcomes.summarize({ ...ref, attempts }, 'dead_lettered', NO_DETAILS);
+}
