@@ -26,6 +26,7 @@ const (
 	ErrMessageNotFound  Code = "message_not_found"  // The queue never had the message, or no longer has it.
 	ErrMessageFinished  Code = "message_finished"   // The message has ended, and reads no signal.
 	ErrQueueExists      Code = "queue_exists"       // The queue exists with other settings.
+	ErrQueueProtected   Code = "queue_protected"    // The queue is protected against this deletion or purge.
 	ErrQueueFull        Code = "queue_full"         // The queue has reached its size limit.
 	ErrStoreFull        Code = "store_full"         // The disks or the memory of the nodes are full.
 	ErrDedupTableFull   Code = "dedup_table_full"   // The queue remembers too many deduplication ids.

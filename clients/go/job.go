@@ -27,6 +27,9 @@ func (w *Worker) startJobs(deliveries []*Delivery, duration time.Duration, since
 	jobs := make(chan *job, len(deliveries))
 	for _, d := range deliveries {
 		d.Queue, d.Group, d.Kind = w.queue.name, w.options.Group, d.Headers[kindHeader]
+		if d.IdempotencyKey == "" {
+			d.IdempotencyKey = d.deriveKey()
+		}
 		if d.Kind != "" && d.DedupID != "" {
 			d.DedupID = strings.TrimPrefix(d.DedupID, dedupPrefix(d.Kind))
 		}

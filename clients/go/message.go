@@ -42,6 +42,10 @@ type Delivery struct {
 	Attempt int
 	// LastAttempt says whether a failure now makes a dead letter.
 	LastAttempt bool
+	// IdempotencyKey is the key to give a provider, so that it acts once for this group's work on the message. It is
+	// the same in every attempt and after a redrive. With [StableKeys], it also outlasts a restore, and a replay of
+	// the workflow or handler that has sent the message.
+	IdempotencyKey string
 	// InboxID identifies the message in the inbox of [Delivery.Claim].
 	InboxID string
 	// Origin is set in a dead-letter queue.
@@ -49,6 +53,8 @@ type Delivery struct {
 	// Parent is set for the child of a workflow.
 	Parent *Parent
 
+	workID                                   string
+	continuations                            uint64
 	receipt                                  string
 	isolate, excluded, keepsResult, hasSteps bool
 	lease                                    *lease

@@ -3,6 +3,7 @@ package phxqueue
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 )
 
 // Queue sends messages, runs workers, and manages one queue. [Client.Queue] returns one.
@@ -12,6 +13,8 @@ type Queue struct {
 	name   string
 	sender *sender
 	search leaderSearch
+
+	declaresStableKeys atomic.Bool
 }
 
 // QueueInfo has the settings and counts of a queue. Each setting has the name of its [QueueOption].
@@ -26,6 +29,8 @@ type QueueInfo struct {
 	Retention       Millis            `json:"retention_ms"`
 	DeadLetterQueue string            `json:"dead_letter_queue"`
 	KeepResults     bool              `json:"keep_results"`
+	StableKeys      bool              `json:"stable_keys"`
+	Protected       bool              `json:"protected"`
 	Tags            map[string]string `json:"tags"`
 	Groups          []GroupInfo       `json:"groups"`
 	// Sent counts all messages that the queue has stored.

@@ -35,7 +35,7 @@ type receiveCall struct {
 	group, worker, requestID string
 	max                      int
 	wait, lease              time.Duration
-	cancel                   bool
+	cancel, stableKeys       bool
 }
 
 // settleCall has the fields that all receipts of a request share.
@@ -134,6 +134,7 @@ func (q *Queue) postReceive(ctx context.Context, tries *attempts, r receiveCall)
 			e.number(8, 0) // repeated: false, which is not the default
 		}
 		e.flag(9, r.cancel)
+		e.flag(11, r.stableKeys)
 	}, func(data []byte) (err error) {
 		deliveries, lease, err = decodeDeliveries(data)
 		return err

@@ -10,6 +10,7 @@ from support import PATIENT, TIMEOUT_MS
 
 import phxqueue
 from phxqueue._transport import transport as _transport
+from phxqueue._transport.http import Connection
 
 pytest_plugins = ["flows", "phxqueue.testing"]
 
@@ -52,3 +53,24 @@ def sends(monkeypatch):
     monkeypatch.setattr(_transport._Server, "send", record)
     yield requests
     requests.gate.set()
+
+
+@pytest.fixture
+def intercept(monkeypatch):
+    """Calls `answer` with each request to a route and its number. The server gets the request if that returns None."""
+    forward = Connection.exchange
+
+    def intercept(route, answer):
+        bodies = []
+
+        async def handle(connection, method, target, headers, body):
+            if target.partition("?")[0].endswith(route):
+                bodies.append(json.loads(body or "null"))
+                if reply := answer(bodies[-1], len(bodies)):
+                    return reply
+            return await forward(connection, method, target, headers, body)
+
+        monkeypatch.setattr(Connection, "exchange", handle)
+        return bodies
+
+    return intercept

@@ -1,12 +1,14 @@
 """Helpers of the tests."""
 
 import asyncio
+import json
 import os
 import time
 from datetime import datetime
 from pathlib import Path
 
 import phxqueue
+from phxqueue._transport.http import Reply
 
 # Only a failing test waits this long.
 TIMEOUT_MS = 120_000
@@ -64,3 +66,10 @@ def run_async(url, queue, use):
 
 def attempts_of(queue, sent, state="settled"):
     return [until_state(queue, each, state)["attempts"] for each in sent]
+
+
+def reply_with(status, headers=None, **content):
+    """The content is either `text` or `json`."""
+    return Reply(
+        status, headers or {}, (json.dumps(content["json"]) if "json" in content else content.get("text", "")).encode()
+    )

@@ -8,42 +8,14 @@ import threading
 from unittest.mock import Mock
 
 import pytest
-from support import PATIENT, TIMEOUT_MS, TIMEOUT_S, run_async, status, stored, until, until_state
+from support import PATIENT, TIMEOUT_MS, TIMEOUT_S, reply_with, run_async, status, stored, until, until_state
 
 import phxqueue
 from phxqueue import PhxQueueError
-from phxqueue._transport.http import Connection, Reply
+from phxqueue._transport.http import Connection
 from phxqueue.testing import until_idle
 
 UNAVAILABLE = {"code": "unavailable", "detail": "no master", "retryable": True, "outcome_unknown": False}
-
-
-@pytest.fixture
-def intercept(monkeypatch):
-    """Calls `answer` with each request to a route and its number. The server gets the request if that returns None."""
-    forward = Connection.exchange
-
-    def intercept(route, answer):
-        bodies = []
-
-        async def handle(connection, method, target, headers, body):
-            if target.partition("?")[0].endswith(route):
-                bodies.append(json.loads(body or "null"))
-                if reply := answer(bodies[-1], len(bodies)):
-                    return reply
-            return await forward(connection, method, target, headers, body)
-
-        monkeypatch.setattr(Connection, "exchange", handle)
-        return bodies
-
-    return intercept
-
-
-def reply_with(status, headers=None, **content):
-    """The content is either `text` or `json`."""
-    return Reply(
-        status, headers or {}, (json.dumps(content["json"]) if "json" in content else content.get("text", "")).encode()
-    )
 
 
 def results(*each):

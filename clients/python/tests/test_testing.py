@@ -11,7 +11,7 @@ from phxqueue import testing
 def test_the_client_fixture_leaves_no_queues_for_the_next_test(phxqueue_client, run):
     assert not {"a-dead", "b-jobs"} & {queue["name"] for queue in phxqueue_client.list_queues()}
     phxqueue_client.create_queue("a-dead")
-    phxqueue_client.create_queue("b-jobs", dead_letter_queue="a-dead").send(run)
+    phxqueue_client.create_queue("b-jobs", dead_letter_queue="a-dead", protected=True).send(run)
 
 
 def test_a_missing_server_is_explained(tmp_path, monkeypatch):

@@ -179,6 +179,13 @@ class CaseRun {
           check(idempotency_key, hash.digest('hex').slice(0, 32));
         }
         return;
+      case 'message_keys': {
+        const hash = createHash('sha256').update(`message\n${this.#ids.get(value)}\ndefault\n0`);
+        return check([...new Set(keysOf(events, 'start'))], [hash.digest('hex').slice(0, 32)]);
+      }
+      case 'equal_keys':
+        await this.#eventually(() => keysOf(events, step.only).length >= value.length, true);
+        return check(firstPlaces(keysOf(events, step.only)), firstPlaces(value));
       case 'sleep':
         return delay(value);
       default:
@@ -284,6 +291,16 @@ function describeEvent(event: Json): string {
   if (event.run !== undefined) return `run ${event.run.name}`;
   if (event.step !== undefined) return `step ${event.step.name} ${JSON.stringify(event.step.value)}`;
   return Object.entries(event).flat().join(' ');
+}
+
+/** The idempotency keys that the events of one kind have reported. */
+function keysOf(events: readonly Json[], kind: 'start' | 'run'): Json[] {
+  return events.flatMap((event) => event[kind] ?? []).map(({ idempotency_key }) => idempotency_key);
+}
+
+/** Replaces each value by the place of its first occurrence. */
+function firstPlaces(values: readonly Json[]): number[] {
+  return values.map((value) => values.indexOf(value));
 }
 
 /** Checks that the numbers below `count` each occur once, and ascend within each key. */

@@ -71,7 +71,7 @@ type script struct {
 func (s *script) play(ctx context.Context, actions []options) error {
 	m := s.message
 	s.emit("start", object{
-		"body": s.body, "attempt": m.Attempt, "last_attempt": m.LastAttempt,
+		"body": s.body, "attempt": m.Attempt, "last_attempt": m.LastAttempt, "idempotency_key": m.IdempotencyKey,
 		"key": orNull(m.Key), "tenant": orNull(m.Tenant), "priority": m.Priority, "headers": m.Headers,
 	})
 	for _, action := range actions {

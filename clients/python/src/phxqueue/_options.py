@@ -29,7 +29,7 @@ _NUMBERS = {
     "tenant_rate_per_s",
     "max_bytes",
 }
-_BOOLEANS = {"keep_results", "paused", "rotate_secret", "strict_order"}
+_BOOLEANS = {"keep_results", "paused", "protected", "rotate_secret", "stable_keys", "strict_order"}
 _CHOICES = {"start", "if_exists", "missed", "overlap"}
 # None turns these settings off. For any other it means "absent".
 _NULLABLE = {"rate_per_s", "tenant_concurrency", "tenant_rate_per_s", "max_bytes", "retention_ms", "dead_letter_queue"}

@@ -25,6 +25,7 @@ from ._io import Changes, IoThread, any_done, io_thread, now, spawn
 from ._json import Json, to_json
 from ._logs import flush_logs
 from ._sending.sender import SendCall, Sender
+from ._transport.receives import post_receive
 from ._transport.transport import Settings, Transport
 from ._workflows.running_steps import RunningSteps
 from ._working.lease import Lease, read_leases
@@ -206,14 +207,14 @@ class Session:
         wait_s = fields["wait_ms"] / 1000
         began, was_repeated = now(), False
 
-        def body(repeated: bool) -> bytes:
+        def fields_of_attempt(repeated: bool) -> Json:
             nonlocal was_repeated
             was_repeated = repeated
             wait_ms = max(0, round((began + wait_s - now()) * 1000))
-            return to_json({**fields, "repeated": repeated, "wait_ms": wait_ms})
+            return {**fields, "repeated": repeated, "wait_ms": wait_ms}
 
         try:
-            reply = await self.transport.request("POST", f"{path}/receive", body, wait_s=wait_s)
+            reply = await post_receive(self.transport, path, fields_of_attempt, wait_s=wait_s)
             leases = read_leases(self.settler, path, reply, began)
         except asyncio.CancelledError:
             await asyncio.shield(self.start(self._recovery.search_now(path, fields)))

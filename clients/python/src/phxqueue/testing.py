@@ -192,6 +192,9 @@ if importlib.util.find_spec("pytest") is not None:
         client.close(timeout_ms=0)
         with connect(phxqueue_url) as client:
             queues = client.list_queues()
+            for queue in queues:
+                if queue.get("protected"):
+                    client.queue(queue["name"]).update(protected=False)
             # A queue cannot be deleted while it takes the dead letters of another.
             while queues:
                 targets = {queue.get("dead_letter_queue") for queue in queues}

@@ -101,8 +101,9 @@ async function takeStep(client: sdk.Client, owner: string, message: sdk.Message<
 /** Runs the actions that the case has for this attempt of the message. */
 async function handle(client: sdk.Client, { client: name, codec, scripts }: Json, message: sdk.Message<Json>) {
   const { attempt, lastAttempt: last_attempt, key, tenant, priority, headers } = message;
+  const idempotency_key = message.idempotencyKey;
   const body = codec === 'bytes' ? message.bytes.toString('base64') : message.body;
-  write({ client: name, start: { body, attempt, last_attempt, key, tenant, priority, headers } });
+  write({ client: name, start: { body, attempt, last_attempt, key, tenant, priority, headers, idempotency_key } });
   let result: unknown;
   for (const action of scripts?.[`${body} ${attempt}`] ?? []) {
     const [kind, value]: [string, Json] = Object.entries(action)[0] ?? ['', undefined];

@@ -35,9 +35,8 @@ def write_failure(command, error):
 def begin_handler(command, message):
     """Reports the start of a handler. Returns the body as the cases write it, and the actions for this attempt."""
     body = base64.b64encode(message.body).decode() if command.get("codec") == "bytes" else message.body
-    fields = {
-        name: getattr(message, name) for name in ("attempt", "last_attempt", "key", "tenant", "priority", "headers")
-    }
+    names = ("attempt", "last_attempt", "key", "tenant", "priority", "headers", "idempotency_key")
+    fields = {name: getattr(message, name) for name in names}
     write(client=command["client"], start={"body": body, **fields})
     actions = command.get("scripts", {}).get(f"{body} {message.attempt}", [])
     return body, [next(iter(action.items())) for action in actions]

@@ -233,6 +233,8 @@ class Transport:
         self.slots = RequestSlots()
         # When this client has last aborted, cancelled or purged messages.
         self.ended_at = -math.inf
+        # The paths of the queues whose receives declare `stable_keys`.
+        self.stable_key_queues: set[str] = set()
         self._settings = settings
         self._servers = [_Server(url, settings.tls) for url in settings.urls]
         # The server that gets the next request.

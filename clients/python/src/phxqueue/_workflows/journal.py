@@ -8,6 +8,7 @@ from typing import Any
 from .. import _limits as limits
 from .._delivery import Delivery
 from .._errors import PhxQueueError, argument_error, mistake
+from .._identity import step_key
 from .._json import Json
 from .._marks import to_marked_json, with_suffix
 
@@ -82,9 +83,7 @@ class Journal:
 
     def idempotency_key(self, name: str) -> str:
         """Identifies one effect of a step."""
-        version = self.version_of(name)
-        identity = "\n".join((*([version] if version else []), self._message.id, self._message.group, name))
-        return hashlib.sha256(identity.encode()).hexdigest()[:32]
+        return step_key(self._message._lease.json, self._message.group, name, self.version_of(name))
 
 
 def encode_value(

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import base64
 import contextlib
-import hashlib
-import json
 import threading
 import traceback
 from collections.abc import Callable
@@ -14,6 +12,7 @@ from datetime import datetime
 from functools import cached_property
 from typing import TYPE_CHECKING, Generic, Literal, TypeVar
 
+from .. import _identity as identity
 from .. import _limits as limits
 from .._bodies import KIND_HEADER, Body, Codec, MessageOptions, bytes_of, decode_body, encode_forwarded
 from .._calls import Awaiting, Blocking, eager_operation, wait_on
@@ -100,16 +99,16 @@ class BaseMessage(Delivery, Generic[Body]):
     @cached_property
     def inbox_id(self) -> str:
         """Identifies the message to the SQL function `phxqueue.claim`. It survives an outbox's second send."""
-        delivery = self._lease.json
-        if "inbox_id" in delivery:
-            return str(delivery["inbox_id"])
-        # Servers before release 0.6.0 lack the field. Committed rows depend on this form.
-        identity = self.id
-        if (outbox_id := self.headers.get("outbox-id")) is not None:
-            fields = json.dumps([outbox_id, self.key, self.tenant], ensure_ascii=False, separators=(",", ":"))
-            digest = hashlib.sha256(fields.encode() + self.data).digest()
-            identity = base64.urlsafe_b64encode(digest).decode().rstrip("=")
-        return f"{identity} {delivery['stable_id']}" if "stable_id" in delivery else identity
+        return identity.inbox_id(self._lease.json)
+
+    @cached_property
+    def idempotency_key(self) -> str:
+        """The key to give a provider, so that it acts once for this group's work on the message.
+
+        It is the same in every attempt and after a redrive. In a queue with `stable_keys`, it also outlasts a restore,
+        and a replay of the workflow or handler that has sent the message.
+        """
+        return identity.message_key(self._lease.json, self.group)
 
     @cached_property
     def kind(self) -> str | None:

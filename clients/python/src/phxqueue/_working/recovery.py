@@ -9,7 +9,8 @@ from typing import Any, Protocol
 
 from .._errors import PhxQueueError
 from .._io import Changes, backoff, now
-from .._json import Json, to_json
+from .._json import Json
+from .._transport.receives import post_receive
 from .._transport.transport import Transport
 from .lease import read_leases
 from .settler import Settler
@@ -33,8 +34,8 @@ async def cancel_receive(transport: Transport, path: str, fields: Json, until: f
     """Returns the leases of a receive. It also ends its wait, because a proxy may have kept the request open."""
 
     async def repeat(**more: bool) -> Json:
-        body = to_json({**fields, "max": 1, "wait_ms": 0, **more})
-        return await transport.request("POST", f"{path}/receive", body, until=until, fail_fast=True)
+        body = {**fields, "max": 1, "wait_ms": 0, **more}
+        return await post_receive(transport, path, lambda _: body, until=until, fail_fast=True)
 
     try:
         return await repeat(cancel=True)

@@ -6,6 +6,7 @@ import json
 from typing import Any
 
 from .._errors import argument_error, mistake
+from .._identity import step_inbox_id
 from .._options import read_integer
 from .._workflows.workflow import last_claimed
 from .._working.message import BaseMessage
@@ -26,13 +27,14 @@ def begin_claim(message: BaseMessage[Any], name: str | None, keep_ms: object, *,
     if name is not None and (not isinstance(name, str) or "\0" in name or len(name.encode()) > _NAME_BYTES_MAX):
         raise argument_error(f"the name of a claim must be a text of up to {_NAME_BYTES_MAX} bytes, not {name!r}")
     lease, marker = message._lease, f"<{next(_numbers)}>"
+    step = _find_step(message, name)
     values: dict[str, object] = {
         "queue": message.queue,
         "group": message.group,
-        "inbox_id": message.inbox_id,
+        "inbox_id": message.inbox_id if step is None else step_inbox_id(lease.json),
         "name": name,
         "keep_ms": None if keep_ms is None else read_integer("keep_ms", keep_ms, 1, _KEEP_MS_MAX),
-        "step": _find_step(message, name),
+        "step": step,
         "marker": marker,
     }
     label = f"the claim{f' {name!r}' if name else ''} of message {message.id} in queue {message.queue}"

@@ -34,7 +34,7 @@ public final class Worker {
 
   /**
    * Put your work here. An exception makes the queue retry the message, and an abort or a lost lease interrupts this
-   * thread. A message can arrive again after a crash, so make the work idempotent, for example by its inbox id.
+   * thread. A message can arrive again after a crash, so give providers its idempotency key.
    */
   private static void handle(ReceivedMessage message) throws Exception {
     String body = message.getBody();
@@ -60,6 +60,8 @@ public final class Worker {
       while (!stopping) {
         // All attempts have the same id, so a repetition returns the lease of a reply that was lost.
         var request = new ReceiveRequest().waitMs(WAIT_MS).requestId(UUID.randomUUID().toString());
+        // A queue with stable keys refuses a worker that might derive its own keys from the message's id.
+        request.stableKeys(true);
         var reply = cluster.call((api, repeated) -> api.receive(queue, request.repeated(repeated)));
         for (ReceivedMessage message : reply.getMessages()) process(message, reply.getLeaseMs());
       }
