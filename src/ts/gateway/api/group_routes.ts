@@ -217,6 +217,11 @@ const replayGroup = route({
     only_skipped: Type.Optional(
       Type.Boolean({ description: 'From feature level 7: leaves out the messages that the group has had.' }),
     ),
+    new_keys: Type.Optional(
+      Type.Boolean({
+        description: 'Gives the messages new keys, so that their work takes effect again. Needs `stable_keys`.',
+      }),
+    ),
   }),
   replies: { 200: CountedGroup },
   async handle(call) {
@@ -225,7 +230,7 @@ const replayGroup = route({
     const options = await call.exchange.beginChange();
     const since_ms = parseInstant(body.since, 'since');
     const entry = await client.catalog.getQueue(queue);
-    const count = await client.admin.replay(queue, group, since_ms, options, body.only_skipped);
+    const count = await client.admin.replay(queue, group, since_ms, options, body);
     return { count, ...(await describe(client, entry, group)) };
   },
 });

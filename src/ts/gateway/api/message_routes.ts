@@ -323,6 +323,10 @@ const listWorkers = route({
 
 const REDRIVE_FIELDS = {
   from_step: shortText('Removes this step and the later ones that could depend on it from each journal that has it.'),
+  new_keys: Type.Boolean({
+    description:
+      'Gives the messages new keys, so that their work takes effect again. Recorded steps stay. Needs `stable_keys`.',
+  }),
 };
 
 function removalRoute(action: 'redrive' | 'drop', summary: string): Route {
@@ -346,12 +350,12 @@ function removalRoute(action: 'redrive' | 'drop', summary: string): Route {
     replies: { 200: Type.Object({ count: Count }) },
     async handle(call) {
       const { client, caller } = call;
-      const { ids, all = false, reason, group, from_step } = call.body;
+      const { ids, all = false, reason, group, from_step, new_keys } = call.body;
       if (all && ids !== undefined) throw invalidField('ids', 'must not be set with all');
       if (!all && ids === undefined && reason === undefined) throw invalidField('ids', 'or all or reason is required');
       const options = await call.exchange.beginChange();
       const checkSource = (source: string): void => requireRight(caller, 'admin', source);
-      const removal = { action, group, ids, reason, from_step, checkSource };
+      const removal = { action, group, ids, reason, from_step, new_keys, checkSource };
       return { count: await removeDeadLetters(client, call.params.queue, removal, options) };
     },
   });

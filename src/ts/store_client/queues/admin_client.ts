@@ -4,6 +4,7 @@ import { checkArgument, checkInteger, hasReason, QueueError } from '../../protoc
 import { parseMessageId } from '../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX, checkBatch, QUEUE_ERRORS } from '../../protocol/queues/limits.js';
 import { compareTenants, type TenantRank } from '../../protocol/queues/methods.js';
+import { checkRenewable } from '../../protocol/queues/new_keys.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { CatalogClient, GroupOfQueue } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
@@ -21,7 +22,16 @@ export type { GroupCounts, QueueStats } from './queue_stats.js';
 /** Selects dead letters: those with the given message ids, or all. */
 export type DeadLetterSelection = ({ readonly ids: readonly string[] } | { readonly all: true }) & {
   readonly from_step?: string | undefined;
+  readonly new_keys?: boolean | undefined;
 };
+
+/** The options of a replay. */
+export interface ReplayMode {
+  /** Leaves out the messages that the group has had. */
+  readonly only_skipped?: boolean | undefined;
+  /** Gives the messages new keys. */
+  readonly new_keys?: boolean | undefined;
+}
 
 /** Selects the messages of one tenant, one key, or one key of a tenant. */
 export interface MessageFilter {
@@ -71,14 +81,22 @@ export class AdminClient {
     group: string,
     since_ms: number,
     options?: CallOptions,
-    only_skipped = false,
+    { only_skipped, new_keys }: ReplayMode = {},
   ): Promise<number> {
     checkInteger('since_ms', since_ms, 0);
     // An older store would replay all messages.
     if (only_skipped) await this.#connection.levels.check('replay_of_skipped', options);
+    if (new_keys) await this.checkNewKeys(queue, options);
     return this.#count(queue, group, options, (partition) =>
-      this.#connection.callPartition('ReplayGroup', partition, { since_ms, only_skipped }, options),
+      this.#connection.callPartition('ReplayGroup', partition, { since_ms, only_skipped, new_keys }, options),
     );
+  }
+
+  /** Throws QueueError unless a replay or a redrive of a queue may have `new_keys`, which an older store would ignore. */
+  async checkNewKeys(name: string, options?: CallOptions): Promise<void> {
+    const queue = await this.#catalog.getQueue(name, options);
+    await this.#connection.levels.check('new_keys', options, queue.partitions);
+    checkRenewable(queue);
   }
 
   /**
@@ -208,7 +226,8 @@ export class AdminClient {
       const addresses = texts.flatMap((text) => parseMessageId(partition.queue, text) ?? []);
       const ids = addresses.filter(({ index }) => index === partition.index).map(({ id }) => id);
       if (!all && ids.length === 0) return { count: 0 };
-      const fields = { ids, all, from_step: selection.from_step, before: 0, step: 0, ...progress };
+      const { from_step, new_keys } = selection;
+      const fields = { ids, all, from_step, new_keys, before: 0, step: 0, ...progress };
       const { count, next } = await this.#connection.callPartition(method, partition, fields, options);
       return { count, progress: next === 0 ? undefined : { before: next, step: fields.step + 1 } };
     });

@@ -28,6 +28,7 @@ export async function removeDeadLetters(
   const { action, ids } = request;
   const queue = await client.catalog.getQueue(name);
   if (request.from_step !== undefined) await client.levels.check(FROM_STEP, options, queue.partitions);
+  if (request.new_keys) await client.admin.checkNewKeys(name, options);
   const { dead_letter_queue } = settingsOf(queue);
   const returns =
     action === 'redrive' && dead_letter_queue !== '' && (await client.levels.has('returns', {}, queue.partitions));
@@ -56,7 +57,7 @@ export function leaseGroups({ groups }: Pick<QueueEntry, 'groups'>): string[] {
 async function remove(
   client: QueueClient,
   queue: QueueEntry,
-  { action, group, ids, reason, from_step, checkSource }: DeadLetterRemoval,
+  { action, group, ids, reason, from_step, new_keys, checkSource }: DeadLetterRemoval,
   { dead_letter_queue, last_group_id }: Removal,
   options: CallOptions,
 ): Promise<number> {
@@ -66,7 +67,13 @@ async function remove(
   const groups = group === undefined ? leaseGroups(queue).filter((each) => !newer.includes(each)) : [group];
   if (dead_letter_queue !== '') {
     checkSource?.(dead_letter_queue);
-    return client.status.returnDeadLetters(queue, groups, { ids, reason, from_step }, options, dead_letter_queue);
+    return client.status.returnDeadLetters(
+      queue,
+      groups,
+      { ids, reason, from_step, new_keys },
+      options,
+      dead_letter_queue,
+    );
   }
   let count = 0;
   try {
@@ -75,10 +82,10 @@ async function remove(
         ? client.admin[action](
             queue.name,
             each,
-            ids === undefined ? { all: true, from_step } : { ids, from_step },
+            ids === undefined ? { all: true, from_step, new_keys } : { ids, from_step, new_keys },
             options,
           )
-        : client.status.removeMatching(action, queue, each, { ids, reason, from_step }, options));
+        : client.status.removeMatching(action, queue, each, { ids, reason, from_step, new_keys }, options));
     }
   } catch (error) {
     throw count > 0 && error instanceof QueueError ? new QueueError(error.reason, error.message, true) : error;

@@ -64,6 +64,8 @@ export interface DeadLetterFilter {
   readonly reason?: string | undefined;
   /** A redrive removes this step from the journals, with the later ones that could depend on it. */
   readonly from_step?: string | undefined;
+  /** A redrive gives the messages new keys. */
+  readonly new_keys?: boolean | undefined;
 }
 
 /** Shows what has happened to messages, waits for their outcomes, and runs failed messages again. */
@@ -174,7 +176,7 @@ export class StatusClient {
     action: 'redrive' | 'drop',
     { name, partitions }: QueueEntry,
     group: string,
-    { ids: texts, reason, from_step }: DeadLetterFilter,
+    { ids: texts, reason, from_step, new_keys }: DeadLetterFilter,
     options?: CallOptions,
   ): Promise<number> {
     checkBatch(texts?.length ?? 0);
@@ -188,7 +190,7 @@ export class StatusClient {
       return changeEachPartition<ScanProgress>(target.queue, async (index, progress) => {
         const ids = addresses?.filter((address) => address.index === index).map(({ id }) => id);
         if (ids?.length === 0) return { count: 0 };
-        const fields = { redrive: action === 'redrive', reason, ids, progress, from_step };
+        const fields = { redrive: action === 'redrive', reason, ids, progress, from_step, new_keys };
         return this.#connection.callPartition('RemoveMatchingDead', { index, ...target }, fields, options);
       });
     });
@@ -229,7 +231,7 @@ export class StatusClient {
   async returnDeadLetters(
     origin: QueueEntry,
     groups: readonly string[],
-    { ids, reason, from_step }: DeadLetterFilter,
+    { ids, reason, from_step, new_keys }: DeadLetterFilter,
     options?: CallOptions,
     dead_letter_queue = settingsOf(origin).dead_letter_queue,
   ): Promise<number> {
@@ -238,9 +240,17 @@ export class StatusClient {
     if (ids?.length === 0) return 0;
     const queue = await this.#catalog.getQueue(dead_letter_queue, options);
     await this.#connection.levels.check(from_step ? FROM_STEP : 'returns', options, queue.partitions);
+    if (new_keys) await this.#connection.levels.check('new_keys', options, queue.partitions);
     const have_moved = await this.#awaitMoves(origin, groups, options);
     // The store needs only what identifies the queue's messages.
-    const fields = { origin: { nonce: origin.nonce, partitions: origin.partitions }, groups, ids, reason, from_step };
+    const fields = {
+      origin: { nonce: origin.nonce, partitions: origin.partitions },
+      groups,
+      ids,
+      reason,
+      from_step,
+      new_keys,
+    };
     const count = await changeEachPartition<ScanProgress>(queue, (index, progress) =>
       this.#connection.callPartition('ReturnMessages', { queue, index }, { progress, ...fields }, options),
     );

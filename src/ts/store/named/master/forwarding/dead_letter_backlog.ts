@@ -12,6 +12,7 @@ import { targetOf } from '../../context.js';
 import { isLostLetter, lostLetterCount } from '../../replicated/leases/control/lost_history.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { Partition } from '../../replicated/leases/partition.js';
+import { renewalOf } from '../../replicated/leases/replays/new_keys.js';
 import { readLastErrors } from '../results/dead_letter_search.js';
 import { reasonOf } from '../results/settlement.js';
 import { readNames } from '../workflows/journal_reader.js';
@@ -55,6 +56,7 @@ export function deadLetterBacklog(tools: BacklogTools, holder: Partition, group_
       const refs = oldest.filter(({ id }) => !isLostLetter(group, id));
       const keeps_all = context.hasFeature(context.paxosGroupOf(from), 'complete_returns');
       const failed_steps = refs.map(({ id }) => group.workflows?.journals.failedStepOf(group, id));
+      const renewals = refs.map(({ id }) => renewalOf(group, id));
       const [messages, errors, step_names, target] = await Promise.all([
         reader.read(partition.queue_id, refs).then(decodeRecords),
         readLastErrors(reader, partition, group, refs),
@@ -78,6 +80,7 @@ export function deadLetterBacklog(tools: BacklogTools, holder: Partition, group_
           attempts,
           sent_at_ms,
           dedup_id: partition.has_lanes ? dedup_id : '',
+          renewal: renewals[at] ?? 0,
           ...(keeps_all && {
             earlier: earlierOrigins(stored.origin),
             parent: stored.parent,

@@ -21,6 +21,7 @@ interface ReturnSend {
     messages: QueueMessage[];
     sequences: number[];
     from_step_hashes?: number[];
+    renewals?: number[];
   };
 }
 
@@ -61,6 +62,8 @@ export function returnBacklog({ context, reader, findQueue }: BacklogTools, hold
       for (const { request } of sends.values()) {
         const hashes = request.sequences.map((position) => control?.returning_steps.get(position)?.name_hash ?? 0);
         if (hashes.some(Boolean)) request.from_step_hashes = hashes;
+        const renewals = request.sequences.map((position) => control?.returning_steps.get(position)?.renewal ?? 0);
+        if (renewals.some(Boolean)) request.renewals = renewals;
       }
       return {
         sends: sends.values(),

@@ -1,4 +1,5 @@
 /** The ReplayGroup method, which delivers the messages of the history again. */
+
 import { LONG_TASKS } from '../../../../common/throttling/turn_budget.js';
 import type { QueueTarget, ReplayGroupRequest } from '../../../../protocol/messages.js';
 import { checkInteger } from '../../../../protocol/queues/errors.js';
@@ -8,6 +9,7 @@ import type { PositionSet } from '../../replicated/leases/collections/position_s
 import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { admitForGroup } from '../change_admission.js';
+import { ownRenewalFor } from './new_keys.js';
 
 /** The number of messages that an estimate reads between two looks at its time budget. */
 const READS_PER_CHECK = 10_000;
@@ -16,7 +18,7 @@ const READS_PER_CHECK = 10_000;
 export async function replayGroup(
   context: QueueContext,
   target: QueueTarget,
-  { since_ms, only_skipped, change }: ReplayGroupRequest,
+  { since_ms, only_skipped, new_keys, change }: ReplayGroupRequest,
 ): Promise<number> {
   checkInteger('since_ms', since_ms, 0);
   const { earlier, record } = admitForGroup(context, target, change, 'replay');
@@ -24,6 +26,7 @@ export async function replayGroup(
   const partition = context.partition(target);
   const group = partition.groups.get(target.group_id);
   if (only_skipped) context.checkFeature(context.paxosGroupOf(target), 'replay_of_skipped');
+  const renewal = ownRenewalFor(context, target, { new_keys, change });
   let estimated_count = 0;
   if (group instanceof LaneGroup && (group.filter !== null || only_skipped))
     estimated_count = await estimate(
@@ -31,7 +34,7 @@ export async function replayGroup(
       group,
       group.replayedFrom(partition.positionSince(since_ms), only_skipped),
     );
-  return context.apply(target, 'replay', { since_ms, only_skipped, estimated_count, change: record });
+  return context.apply(target, 'replay', { since_ms, only_skipped, estimated_count, renewal, change: record });
 }
 
 /** A long replay with a filter takes many commands, but its first one must record the count for a repeated request. */

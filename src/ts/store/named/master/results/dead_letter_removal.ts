@@ -1,4 +1,5 @@
 /** Redrives and drops dead letters by their ids or all at once, and records what such a change covers. */
+
 import type {
   ChangeRecord,
   DeadMessagesRequest,
@@ -24,6 +25,7 @@ import {
   storeRecord,
   withNotes,
 } from '../change_admission.js';
+import { ownRenewalFor } from '../methods/new_keys.js';
 import { optionalHash } from '../workflows/names.js';
 
 /** Handles one step of a RedriveMessages or DropMessages request. */
@@ -39,6 +41,7 @@ export async function removeDeadLetters(
   for (const id of ids) checkInteger('each id', id, 1);
   checkInteger('before', request.before, 0);
   const from_step_hash = optionalHash(context, target, 'from_step', request.from_step);
+  const renewal = redrive ? ownRenewalFor(context, target, request) : 0;
   const nameOf = (number: number): string => `${redrive ? 'redrive' : 'drop'} ${number}`;
   const { earlier, record } = admitForGroup(context, target, change, nameOf(step));
   const progressOf = (count: number, before: number): DeadMessagesResponse => {
@@ -72,6 +75,7 @@ export async function removeDeadLetters(
     ids: is_empty ? [] : ids,
     before,
     from_step_hash,
+    renewal,
     change: record && { ...record, before },
   };
   return respond(await context.apply(target, 'dead_letters', command), before);

@@ -8,6 +8,7 @@ import type { RecordReader } from '../../record_reader.js';
 import { isLostLetter } from '../../replicated/leases/control/lost_history.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
+import { ownRenewalFor } from '../methods/new_keys.js';
 import { optionalHash } from '../workflows/names.js';
 import { LEASE_EXPIRED } from './reports.js';
 import { type Selection, takeStep } from './scan.js';
@@ -61,7 +62,7 @@ export function removeMatchingDead(
   context: QueueContext,
   reader: RecordReader,
   target: QueueTarget,
-  { redrive, reason, ids, progress, change, from_step }: MatchingDeadRequest,
+  { redrive, reason, ids, progress, change, from_step, new_keys }: MatchingDeadRequest,
 ): Promise<Init<ScanResponse>> {
   checkBatch(ids.length);
   for (const id of ids) checkInteger('each id', id, 1);
@@ -71,6 +72,7 @@ export function removeMatchingDead(
     subject: 'selecting dead letters by their error',
   });
   const from_step_hash = optionalHash(context, target, 'from_step', from_step);
+  const renewal = redrive ? ownRenewalFor(context, target, { new_keys, change }) : 0;
   const wanted = new Set(ids);
   return takeStep(context, target, {
     name: `${redrive ? 'redrive' : 'drop'} matching ${group.entry.name}`,
@@ -89,7 +91,7 @@ export function removeMatchingDead(
             `the dead letters are moving to queue "${dead_letter_queue}": try again`,
           );
         }
-        return context.apply(target, 'dead_letters', { redrive, positions, from_step_hash, change: record });
+        return context.apply(target, 'dead_letters', { redrive, positions, from_step_hash, renewal, change: record });
       };
       return { next, apply };
     },

@@ -18,6 +18,7 @@ import { parseMessageId } from '../../../../protocol/queues/ids.js';
 import { BATCH_BYTES_MAX, checkBatch, checkKey } from '../../../../protocol/queues/limits.js';
 import { decodeRecords, hasManyHeaders } from '../../../../protocol/queues/many_headers.js';
 import { forwardedCopy } from '../../../../protocol/queues/message.js';
+import { checkRenewable } from '../../../../protocol/queues/new_keys.js';
 import { previousOrigin } from '../../../../protocol/queues/origins.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
@@ -25,6 +26,7 @@ import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import type { Forwarder } from '../background/forwarder.js';
 import { firstRefs } from '../forwarding/backlog.js';
+import { renewalFor } from '../methods/new_keys.js';
 import { dedupDigest, prepare, proposeSend } from '../methods/send.js';
 import { workOf } from '../methods/send_throttle.js';
 import { optionalHash } from '../workflows/names.js';
@@ -71,6 +73,7 @@ function searchOrigins(
   checkArgument(queue !== undefined, 'the request needs the queue that the messages came from');
   checkBatch(request.ids.length);
   const from_step_hash = optionalHash(context, target, 'from_step', request.from_step);
+  const renewal = renewalFor(context, target, request);
   const ids = new Set(request.ids.map((id) => id.toLowerCase()));
   const matches = (origin: MessageOrigin | undefined): boolean =>
     origin !== undefined &&
@@ -82,7 +85,7 @@ function searchOrigins(
     const [refs, next] = candidatesOf(partition, from, before, context.limits.returned_messages_max);
     const messages = await reader.read(target.queue_id, refs).then(decodeRecords);
     const take = refs.flatMap(({ id }, at) => (matches(messages[at]?.origin) ? id : []));
-    return { next, apply: (change) => context.apply(target, 'returns', { take, from_step_hash, change }) };
+    return { next, apply: (change) => context.apply(target, 'returns', { take, from_step_hash, renewal, change }) };
   };
 }
 
@@ -98,7 +101,7 @@ async function proposeReturned(
   target: QueueTarget,
   request: SendRequest,
 ): Promise<SendResponse> {
-  const { source, sequences, from_step_hashes } = request;
+  const { source, sequences, from_step_hashes, renewals } = request;
   checkKey('source', source);
   checkBatch(sequences.length);
   checkArgument(source !== '' && sequences.length === request.messages.length, 'each message needs a sequence number');
@@ -106,7 +109,8 @@ async function proposeReturned(
   context.checkFeature(context.paxosGroupOf(target), 'returns');
   // The partition's entry lists only the first of its partitions, but an id may name any of them.
   const queue = { ...partition.queue, partitions: new Array(partition.index + 1) };
-  const returned: ReturnedMessages = { ids: [], group_ids: [], from_step_hashes };
+  const earlier_renewals = earlierRenewalsOf(context, target, request);
+  const returned: ReturnedMessages = { ids: [], group_ids: [], from_step_hashes, renewals, earlier_renewals };
   checkArgument(
     [0, sequences.length].includes(from_step_hashes.length),
     'the request needs no steps, or one for each message',
@@ -146,6 +150,20 @@ async function proposeReturned(
     copied_through: 0,
     returned,
   });
+}
+
+/** Checks the renewals of a request with `is_return`, and lists those that its messages had when they failed. */
+function earlierRenewalsOf(context: QueueContext, target: QueueTarget, { messages, renewals }: SendRequest): number[] {
+  const earlier = messages.map(({ origin }) => origin?.renewal ?? 0);
+  if (renewals.length === 0 && !earlier.some(Boolean)) return [];
+  checkArgument(
+    [0, messages.length].includes(renewals.length),
+    'the request needs no renewals, or one for each message',
+  );
+  for (const renewal of [...renewals, ...earlier]) checkInteger('each renewal', renewal, 0);
+  context.checkFeature(context.paxosGroupOf(target), 'new_keys');
+  checkRenewable(context.partition(target).queue);
+  return earlier;
 }
 
 /** The next messages that may still wait in a group, and the first position after them. */

@@ -43,6 +43,7 @@ import { STEP_MESSAGES_MAX } from './limits.js';
 import type { Partition } from './partition.js';
 import { endWaits } from './pending_waits.js';
 import { replacedError } from './replacements.js';
+import { renewRedriven } from './replays/new_keys.js';
 import { applyReturn } from './returns.js';
 import { endDueTimers, settleLeases } from './settle.js';
 import { GroupPartitions } from './state.js';
@@ -273,7 +274,7 @@ function applyToPartition(
 
 function applyReplay(partition: Partition, group: LeaseGroup, replay: ReplayGroupCommand, now: CommandContext): number {
   const entered_before = group.ledger.entered.count;
-  const count = group.rewind(partition.positionSince(replay.since_ms), replay.only_skipped);
+  const count = group.rewind(partition.positionSince(replay.since_ms), replay.only_skipped, replay.renewal);
   partition.shared?.catchUp(now.steps());
   const { filter, ledger } = group;
   if (filter === null) return count;
@@ -298,7 +299,7 @@ function relocate(partition: Partition, { records }: CarryCommand, now: CommandC
 
 function removeDeadLetters(
   group: LeaseGroup,
-  { redrive, ids, positions, before, is_forwarded, from_step_hash }: DeadLetterCommand,
+  { redrive, ids, positions, before, is_forwarded, from_step_hash, renewal }: DeadLetterCommand,
   now: CommandContext,
 ): number {
   // The loop adds the dead letters below `before`, so they are left out here.
@@ -324,5 +325,6 @@ function removeDeadLetters(
   // A replay of an ordinary dead letter may be running, and then owns the journal.
   for (const ref of redrive ? selected : [])
     if (blocking.has(ref) || !group.unsettled.has(ref.id)) restart(group, ref.id, from_step_hash, now);
+  if (redrive && renewal !== 0) for (const { id } of selected) renewRedriven(group, id, renewal);
   return selected.length;
 }

@@ -15,6 +15,8 @@ import { RECONCILED_READS_MAX, STATE_WEIGHTS } from './limits.js';
 import { type MessageRef, MessageSum, movedRef, type RecordLocation, withKind } from './message_ref.js';
 import { MessageTable, type Relocatable, TableId } from './message_table.js';
 import type { Details } from './outcomes.js';
+import { freeRenewal } from './replays/new_keys.js';
+import type { Renewals } from './replays/renewals.js';
 import type { StepBudget } from './step_budget.js';
 import { Unsettled } from './unsettled.js';
 
@@ -36,6 +38,10 @@ export interface MessageSource {
   readonly allows_runs: boolean;
   /** The part of a group's `concurrency` that the partition may use. */
   shareOf(group_id: number): number;
+  /** Whether a message was stored while the queue had `stable_keys`. */
+  hasStableKeys(id: number): boolean;
+  /** The references to a message in `messages`. */
+  copiesOf(id: number): MessageRef[];
   /** Returns a position that is higher than all earlier ones. */
   newPosition(): number;
   /** Returns `control`, and creates it if necessary. */
@@ -61,6 +67,8 @@ export abstract class LeaseGroup {
   control: GroupControl | null = null;
   /** Null until the group has the setting `kinds`, or replays its skipped messages. */
   filter: KindFilter | null = null;
+  /** Null until a replay or a redrive has had `new_keys`. */
+  renewals: Renewals | null = null;
   protected readonly source: MessageSource;
 
   constructor(source: MessageSource, entry: GroupEntry, settings: QueueSettings) {
@@ -129,8 +137,9 @@ export abstract class LeaseGroup {
   /**
    * Rewinds the backlog to a position, and returns the number of messages that this adds to it. Replayed messages
    * that are unsettled lose their leases, because each key must restart from its earliest replayed message.
+   * Unless `renewal` is 0, the messages get new keys.
    */
-  abstract rewind(position: number, only_skipped?: boolean): number;
+  abstract rewind(position: number, only_skipped?: boolean, renewal?: number): number;
 
   /** Discards the backlog and the unsettled messages, and returns their number. Dead letters stay. */
   abstract purge(): number;
@@ -262,6 +271,7 @@ export abstract class LeaseGroup {
     this.control?.lost_letters?.ids.delete(ref.id);
     if (redrive) this.enterAgain(ref, wall_ms);
     else this.source.control?.deadLetterDropped(ref.id);
+    freeRenewal(this.source, this, ref.id);
   }
 
   /** Adds a message that this group has had before to the end of its backlog, with its id and no attempts. */

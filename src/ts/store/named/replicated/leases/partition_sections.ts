@@ -5,6 +5,7 @@
 import { decodeSections, SectionReader, SectionWriter, sectionParts } from '../../../shared/sections.js';
 import { LostLetters } from './control/lost_history.js';
 import type { Partition } from './partition.js';
+import { useRenewals } from './replays/new_keys.js';
 
 /** The codec of one section. */
 interface PartitionSection {
@@ -52,6 +53,19 @@ const SECTIONS: Readonly<Record<string, PartitionSection>> = {
         control.lost_letters = new LostLetters();
         control.lost_letters.decode(reader);
       }
+    },
+  },
+  renewals: {
+    isUsed: ({ groups }) => [...groups.values()].some(({ renewals }) => renewals?.is_empty === false),
+    encode({ groups }, writer) {
+      for (const { renewals } of groups.values()) {
+        writer.reserve(4);
+        writer.u32(Number(renewals?.is_empty === false));
+        if (renewals?.is_empty === false) renewals.encode(writer);
+      }
+    },
+    decode({ groups }, reader) {
+      for (const group of groups.values()) if (reader.u32() !== 0) useRenewals(group).decode(reader);
     },
   },
 };

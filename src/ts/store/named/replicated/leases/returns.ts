@@ -3,14 +3,18 @@
  * and puts it in the partition's table `returning`. The master sends it from there to the queue that it came from, and a
  * second command then removes it. So the message is always in exactly one place from which it can be delivered.
  */
+
 import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import { assert } from '../../../../errors.js';
 import type { ReturnCommand, SendCommand } from '../../../../protocol/messages.js';
 import { restart } from '../workflows/restarts.js';
 import type { CommandContext, Times } from './command.js';
+import type { LeaseGroup } from './lease_group.js';
 import { type MessageRef, movedRef, withKind } from './message_ref.js';
 import type { Partition } from './partition.js';
-import { statusesOf } from './status.js';
+import { renewalOf, renewRedriven, useRenewals } from './replays/new_keys.js';
+import { replaysStably } from './replays/replayed.js';
+import { statusesOf, statusOf } from './status.js';
 
 /** The reference of a message that still waits in a group, and that no group holds or may have acknowledged. */
 export function returnableRef(partition: Partition, id: number, now: Times): MessageRef | undefined {
@@ -41,8 +45,8 @@ export function applyReturn(partition: Partition, command: ReturnCommand, now: C
     partition.cancel(id);
     const key = partition.newPosition();
     returning.append(movedRef(ref, key, now.wall_ms));
-    if (command.from_step_hash !== 0)
-      partition.useControl().returning_steps.put({ key, name_hash: command.from_step_hash });
+    const { from_step_hash: name_hash, renewal } = command;
+    if (name_hash !== 0 || renewal !== 0) partition.useControl().returning_steps.put({ key, name_hash, renewal });
     count += 1;
   }
   now.steps().take(command.take.length);
@@ -63,11 +67,33 @@ export function storeReturned(partition: Partition, send: SendCommand, index: nu
   const kind_hash = hasFeature(now.level, 'kind_filters') ? message.kind_hash : 0;
   const copy = withKind({ position: 0, id, key_hash, time_ms: 0, attempts: 0, lane, ...now.locate(record) }, kind_hash);
   const group = partition.groups.get(group_id);
-  if (group !== undefined && dedup_digest.length > 0) partition.useControl().restoreDedupId(id, dedup_digest);
-  if (group !== undefined && retry !== undefined) partition.useControl().setRetries(id, retry);
+  const renewal = send.returned?.renewals[index] ?? 0;
+  if (group === undefined || isReplacedByReplay(partition, group, { id, renewal }, now)) return id;
+  // The group forgets a renewal when the message leaves its history.
+  const earlier_renewal = send.returned?.earlier_renewals[index] ?? 0;
+  if (earlier_renewal !== 0 && renewalOf(group, id) === 0) useRenewals(group).set(id, earlier_renewal);
+  if (dedup_digest.length > 0) partition.useControl().restoreDedupId(id, dedup_digest);
+  if (retry !== undefined) partition.useControl().setRetries(id, retry);
   // A copy that left below level 5 has lost some fields. The original record has them, if it is still in the history.
-  group?.enterAgain(original ?? copy, now.wall_ms);
+  group.enterAgain(original ?? copy, now.wall_ms);
   // A replay of the message may be running, and then owns the journal.
-  if (group?.unsettled.has(id) === false) restart(group, id, send.returned?.from_step_hashes[index] ?? 0, now);
+  if (!group.unsettled.has(id)) restart(group, id, send.returned?.from_step_hashes[index] ?? 0, now);
+  if (renewal !== 0) renewRedriven(group, id, renewal);
   return id;
+}
+
+/**
+ * Whether a replay has taken the place of a message that comes back from a dead-letter queue. One that has succeeded
+ * since runs again only for a redrive with `new_keys`.
+ */
+function isReplacedByReplay(
+  partition: Partition,
+  group: LeaseGroup,
+  { id, renewal }: { readonly id: number; readonly renewal: number },
+  now: Times,
+): boolean {
+  if (!replaysStably(partition, group, id)) return false;
+  const status = statusOf(partition, group, id, { delayed: undefined, shared: partition.copiesOf(id) }, undefined, now);
+  if (status === undefined) return false;
+  return status.state !== 'settled' || (status.outcome === 'acknowledged' && renewal === 0);
 }

@@ -120,6 +120,14 @@ const ABORT = {
 /** Exists from a redrive until its changes to the journal have been made. 0 means that it has named no step. */
 const RESTART = { from_step_hash: 'key_hash' } as const;
 
+/** Exists in a queue with `stable_keys` once a replay cannot repeat the whole workflow (replays.ts). */
+const REPLAY = {
+  /** 1 if `continueAsNew` has ended a run that has waited for signals. */
+  has_lost_signals: 'attempts',
+  /** One of `EarlierKeys`. */
+  earlier_keys: 'lane',
+} as const;
+
 /** The number of signals that the group has missed, and of the ids that it has ever remembered. */
 const SIGNAL_COUNTS = { missed: 'id', ids: 'key_hash' } as const;
 
@@ -171,6 +179,7 @@ export function sectionsOf(rows: MessageTable) {
     signal_counts: new Section(rows, SIGNAL_COUNTS, AFTER_CHILDREN + 4),
     removed_children: new Section(rows, REMOVED_CHILDREN, AFTER_CHILDREN + 5),
     repeat_range: new Section(rows, REPEAT_RANGE, AFTER_CHILDREN + 6),
+    replay: new Section(rows, REPLAY, AFTER_CHILDREN + 7),
     /** This section fills a range of its own, which a replay passes on to the next journal. */
     repeats: new Section(rows, REPEAT, 0, JOURNAL_POSITIONS),
     awaited: new Section(rows, AWAITED, AFTER_CHILDREN + 100, AWAITED_SIGNALS_MAX),
@@ -225,10 +234,12 @@ export interface Signal extends RecordLocation {
   readonly id_hash: number;
   /** Set if a sender has asked to learn when it is read. */
   readonly is_watched: boolean;
+  /** Set if a wait had read it before a replay. It then leaves its room to new signals. */
+  readonly was_read: boolean;
 }
 
 /** The column `flags` holds the kind in its three lowest bits, then these bits, and the rank in its upper half. */
-const Flag = { open: 8, failure: 16, pending: 32, late: 64, gap: 128, watched: 256 } as const;
+const Flag = { open: 8, failure: 16, pending: 32, late: 64, gap: 128, watched: 256, was_read: 512 } as const;
 const KIND_BITS = 7;
 const RANK_UNIT = 2 ** 16;
 const START_RANK_UNIT = 2 ** 32;
@@ -295,8 +306,9 @@ export class EntrySection extends Section<typeof ENTRY> {
 
   putSignal(signal: Signal): void {
     const { position: key, name_hash, time_ms, reader_hash, id_hash, instance, offset, length, checksum } = signal;
-    const { is_late, is_gap, is_watched } = signal;
-    const flags = SIGNAL_KIND + (is_late ? Flag.late : 0) + (is_gap ? Flag.gap : 0) + (is_watched ? Flag.watched : 0);
+    const { is_late, is_gap, is_watched, was_read } = signal;
+    const marks = (is_watched ? Flag.watched : 0) + (was_read ? Flag.was_read : 0);
+    const flags = SIGNAL_KIND + (is_late ? Flag.late : 0) + (is_gap ? Flag.gap : 0) + marks;
     this.#signals.put({ key, name_hash, flags, time_ms, reader_hash, id_hash, instance, offset, length, checksum });
   }
 
@@ -320,6 +332,11 @@ export class EntrySection extends Section<typeof ENTRY> {
 /** Whether a wait may still read a signal, or reach the gap for which it stands. */
 export function isUnread({ reader_hash, is_late }: Signal): boolean {
   return reader_hash === 0 && !is_late;
+}
+
+/** Whether a row is no signal, but says that the wait of its name had timed out before a replay. */
+export function isTimeout({ is_late, is_gap }: Signal): boolean {
+  return is_late && is_gap;
 }
 
 /** The finished ones among some entries, in the order in which they were finished. */
@@ -347,6 +364,6 @@ function toSignal(row: Row<typeof SIGNAL>): Signal {
   // biome-ignore format: the fields share lines.
   return {
     position: key, name_hash, time_ms, reader_hash, is_late, is_gap, id_hash, is_watched: (flags & Flag.watched) !== 0,
-    instance, offset, length, checksum,
+    was_read: (flags & Flag.was_read) !== 0, instance, offset, length, checksum,
   };
 }

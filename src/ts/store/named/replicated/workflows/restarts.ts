@@ -1,4 +1,5 @@
 /** Removes entries from a journal: all of them when a workflow continues as new, and some of them in a redrive. */
+
 import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import type { ContinueCommand } from '../../../../protocol/messages.js';
 import { LimitError } from '../../../../protocol/queues/send_limits.js';
@@ -15,6 +16,7 @@ import { AbortState } from './aborts.js';
 import { type ChildRow, type Entry, inFinishedOrder, isUnread, type Signal } from './journal_rows.js';
 import { type Admitted, type Answered, findLeased, JournalWriter, leaseLost } from './journal_writer.js';
 import type { Journal } from './journals.js';
+import { noteEndOfRun } from './replays.js';
 import { NO_CHILDREN } from './spawned.js';
 import type { Workflows } from './state.js';
 
@@ -55,6 +57,7 @@ export function applyContinue(
   const writer = new JournalWriter(partition, group, leased, command);
   const { workflows, journal } = writer;
   const { entries, sections } = workflows.journals;
+  if (partition.settings.stable_keys) noteEndOfRun(workflows.journals, journal);
   entries.rewrite(journal, entries.signalsOf(journal).filter(isUnread));
   sections.awaited.clear(journal);
   detachChildren(workflows, journal);
@@ -188,7 +191,7 @@ function without(entries: readonly Entry[], removed: ReadonlySet<number>): Entry
 function unreadAgain(entries: readonly Entry[], signals: readonly Signal[], removed: ReadonlySet<number>): Signal[] {
   const readers = new Set(signals.map(({ reader_hash }) => reader_hash));
   const unread = { reader_hash: 0, is_late: false, is_gap: false };
-  const plain = { id_hash: 0, is_watched: false };
+  const plain = { id_hash: 0, is_watched: false, was_read: false };
   // Below feature level 5, a wait has taken over the record of its signal.
   const taken = entries
     .filter(({ kind, total, name_hash }) => kind === StepKind.signal && total > 0 && !readers.has(name_hash))

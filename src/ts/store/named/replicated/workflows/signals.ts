@@ -10,7 +10,7 @@ import type { RecordLocation } from '../leases/message_ref.js';
 import type { Partition } from '../leases/partition.js';
 import { NO_RECORD } from '../leases/row_table.js';
 import { isUnfinished } from '../leases/unfinished.js';
-import { ENTRY_PLACES, type Entry, isUnread, type Signal } from './journal_rows.js';
+import { ENTRY_PLACES, type Entry, isTimeout, isUnread, type Signal } from './journal_rows.js';
 import type { Moment } from './journal_writer.js';
 import { type Journal, type Journals, Phase } from './journals.js';
 import { finishRestart } from './restarts.js';
@@ -81,7 +81,7 @@ export function applySignal(partition: Partition, command: SignalCommand, now: C
     else if (!is_late)
       addRow(journals, journal, { name_hash, time_ms, id_hash: has_reads ? id_hash : 0 }, now.locate(command.record));
     // A late signal is stored only so that the status can show it.
-    else if (signals.filter((each) => each.is_late).length < UNREAD_SIGNALS_MAX)
+    else if (signals.filter((each) => each.is_late && !isTimeout(each)).length < UNREAD_SIGNALS_MAX)
       addRow(journals, journal, { name_hash, time_ms, is_late }, now.locate(command.record));
     if (id_hash !== 0) remember(journals, journal, id_hash, is_late, has_reads && is_full);
     // A message that was both redriven and replayed has ended once, and waits again.
@@ -115,7 +115,7 @@ function findCopy(group: LeaseGroup, { id, name_hash, id_hash }: SignalCommand):
   }
   const entry = journals.find(journal, name_hash);
   if (entry?.kind === StepKind.signal && entry.total > 0) return false;
-  const signals = journals.entries.signalsOf(journal, name_hash);
+  const signals = journals.entries.signalsOf(journal, name_hash).filter((each) => !isTimeout(each));
   // A late value does not keep the first one out that a later wait can read.
   const first = signals.find(({ is_late }) => !is_late) ?? (awaitsAny(group, id, name_hash) ? undefined : signals[0]);
   return first && (first.is_late || first.is_gap);
@@ -135,7 +135,7 @@ function recipientOf(group: LeaseGroup, { id, name_hash }: SignalCommand, { wall
     (has_queues || group.unsettled.get(id)?.is_suspended === true) &&
     awaits(group, id, name_hash) &&
     !unread.some((each) => each.name_hash === name_hash);
-  const is_full = !is_needed && unread.filter(({ is_gap }) => !is_gap).length >= UNREAD_SIGNALS_MAX;
+  const is_full = !is_needed && unread.filter((each) => !each.is_gap && !each.was_read).length >= UNREAD_SIGNALS_MAX;
   return { group, signals, is_late, is_full: is_full || !hasPlace(journals, journal) };
 }
 
@@ -178,7 +178,7 @@ function addRow(
 ): void {
   if (!hasPlace(journals, journal)) return;
   const position = journals.entries.nextKey(journal);
-  const defaults = { reader_hash: 0, is_late: false, is_gap: false, id_hash: 0, is_watched: false };
+  const defaults = { reader_hash: 0, is_late: false, is_gap: false, id_hash: 0, is_watched: false, was_read: false };
   journals.entries.putSignal({ position, ...defaults, ...fields, ...record });
 }
 

@@ -12,7 +12,7 @@ import type { LeaseGroup } from '../leases/lease_group.js';
 import { SUSPENDED } from '../leases/lease_numbers.js';
 import type { Partition } from '../leases/partition.js';
 import { interrupt } from '../leases/settle.js';
-import { type Entry, inFinishedOrder, isUnread, type Signal } from './journal_rows.js';
+import { type Entry, inFinishedOrder, isTimeout, isUnread, type Signal } from './journal_rows.js';
 import {
   type Admitted,
   type Answered,
@@ -227,6 +227,9 @@ function progressOfWait(
     return { entry, deadline_ms, end_ms, counts, source_bytes: 0 };
   }
   const signals = (kind !== StepKind.sleep && journal && group.workflows?.journals.entries.signalsOf(journal)) || [];
+  // After a replay, the wait would otherwise take a signal that has come too late for it.
+  if (signals.some((each) => isTimeout(each) && each.name_hash === command.name_hash))
+    return { entry, deadline_ms, end_ms: Math.min(deadline_ms, wall_ms), counts: NO_CHILDREN, source_bytes: 0 };
   const is_any = kind === StepKind.any_signal;
   const names = is_any ? command.awaited_hashes : [command.name_hash];
   // A wait for any signal also takes one that came after its deadline, so that a loop never acts on a stale timeout.

@@ -37,7 +37,7 @@ test('the times of an attempt count as state until their message leaves the hist
 test('the step from which a returning message is redriven counts as state', (t) => {
   const queue = new Jobs();
   const control = queue.partition.useControl();
-  control.returning_steps.put({ key: 1, name_hash: 5 });
+  control.returning_steps.put({ key: 1, name_hash: 5, renewal: 0 });
   t.is(control.state_bytes, control.returning_steps.state_bytes);
   t.not(control.state_bytes, 0);
 });

@@ -185,6 +185,11 @@ export class PositionSet {
     return this;
   }
 
+  /** Returns a new set with the members that another one lacks. */
+  without(other: PositionSet): PositionSet {
+    return new PositionSet().addAll(this).deleteAll(other);
+  }
+
   clear(): void {
     this.#pages = [];
     this.count = 0;

@@ -26,8 +26,8 @@ const FOLLOWED_MAX = 1_000;
 /** A message's `RetrySettings`. The key is its id. */
 const RETRIES = { max_attempts: 'attempts', backoff_min_ms: 'time_ms', backoff_max_ms: 'key_hash' } as const;
 
-/** The step from which a message of `Partition.returning` is redriven. The key is its position there. */
-const RETURNING_STEP = { name_hash: 'key_hash' } as const;
+/** The step from which a message of `Partition.returning` is redriven, and its renewal. The key is its position there. */
+const RETURNING_STEP = { name_hash: 'key_hash', renewal: 'time_ms' } as const;
 
 /** The settings that decide what follows a failed attempt. */
 export type Retries = Pick<QueueSettings, 'max_attempts' | 'backoff_min_ms' | 'backoff_max_ms'>;

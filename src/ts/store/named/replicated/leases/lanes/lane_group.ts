@@ -21,6 +21,8 @@ import {
 import { type MessageRef, MessageRun, MessageSum } from '../message_ref.js';
 import { type Relocatable, TableId } from '../message_table.js';
 import { BULK_OUTCOMES, type Details, NO_DETAILS, Outcomes } from '../outcomes.js';
+import { freeRenewal, planRenewal } from '../replays/new_keys.js';
+import { prepareReplayed, resetJournal } from '../replays/replayed.js';
 import { StepBudget } from '../step_budget.js';
 import { type Place, placeOf, Unsettled, type UnsettledListener } from '../unsettled.js';
 import { Holds, WHOLE_GROUP } from './holds.js';
@@ -86,6 +88,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
       scheduler.state_bytes +
       outcomes.state_bytes +
       (this.ends?.state_bytes ?? 0) +
+      (this.renewals?.state_bytes ?? 0) +
       (this.filter?.unexamined.bytes ?? 0)
     );
   }
@@ -165,6 +168,11 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   /** Whether the message at a position is a redriven copy rather than the original. */
   isRedriven(position: number): boolean {
     return this.#shared.redriven.has(position);
+  }
+
+  /** Whether the partition's table has a redriven copy of a message, for any group. */
+  hasRedrivenCopy(id: number): boolean {
+    return this.#shared.first_copies.hasCopy(id);
   }
 
   /** Whether the backlog has this message and an earlier one with the same key. Requires `is_behind` to be false. */
@@ -264,10 +272,11 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
       if (!this.waiting.has(position)) continue;
       const ref = this.#shared.at(position);
       if (ref.key_hash !== 0 && this.filter === null) this.#shared.chains.link(position, ref.key_hash);
+      if (this.settings.stable_keys) prepareReplayed(this.source, this, ref, steps);
       // A replay runs the message again, so its old outcome and result are cleared. An `open` summary is no outcome.
       // It records that this group has redriven the message, without which a later purge would not show in its status.
       if (this.outcomes.summary(ref.id)?.ending !== 'open') this.outcomes.clear(ref.id);
-      if (this.control?.replayed.delete(position)) this.workflows?.clearJournal(this, ref.id);
+      if (this.control?.replayed.delete(position)) resetJournal(this.source, this, ref.id, steps);
       this.workflows?.countHistory(ref.id);
       this.source.control?.earlier.open(ref.id);
       this.#schedule(ref);
@@ -377,12 +386,15 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   }
 
   /** A group with a filter adds nothing at once, and leaves that to `catchUp`. */
-  rewind(position: number, only_skipped = false): number {
+  rewind(position: number, only_skipped = false, renewal = 0): number {
     const replayed = this.replayedFrom(position, only_skipped);
-    if (replayed.count === 0) return 0;
+    // New keys are also for the messages that are in the backlog already, as after a replay that lacked the option.
+    const restarted = renewal === 0 || only_skipped ? replayed : this.#replayable(position);
+    if (restarted.count === 0) return 0;
+    planRenewal(this, restarted, renewal);
     // Finished messages may lie between the skipped ones and the backlog, so the group needs its own chains.
     if (only_skipped) this.filter ??= new KindFilter(this.source, this);
-    if (this.workflows !== null) this.source.control?.of(this).replayed.addAll(replayed);
+    if (this.workflows !== null) this.source.control?.of(this).replayed.addAll(restarted);
     if (this.filter !== null) {
       this.filter.unexamined.addAll(replayed);
       this.#unschedule();
@@ -441,7 +453,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
       this.#finish(ref, outcome, NO_DETAILS);
     }
     // A message that was both redriven and replayed has a second copy, which must not start after an abort.
-    if (delivery !== undefined && this.#shared.first_copies.hasCopy(ref.id)) this.control?.endIfAborted(ref.id);
+    if (delivery !== undefined && this.hasRedrivenCopy(ref.id)) this.control?.endIfAborted(ref.id);
   }
 
   /** Removes a message that was aborted or replaced. The caller records its outcome. */
@@ -530,6 +542,8 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     outcomes.clearBulk(position);
     this.ends?.forget(position);
     this.filter?.unexamined.delete(position);
+    this.renewals?.removed(position);
+    freeRenewal(this.source, this, id);
     if (!outcomes.has_rows || this.unsettled.get(id) !== undefined) return 0;
     // While the table still has the original message, its status must show how the redriven copy ended.
     if (is_redriven && this.source.messages.firstWithId(id, position) !== undefined) return 0;
@@ -802,7 +816,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     } else if (is_replayed) {
       this.settle(delivery, 'superseded');
       this.control?.endIfAborted(ref.id);
-      this.workflows?.clearJournal(this, ref.id);
+      resetJournal(this.source, this, ref.id, steps);
     } else {
       this.#unscheduled_taken.delete(position);
       const place = delivery.is_slot_freed ? 'backoff' : placeOf(delivery.state, delivery.previous !== null);
