@@ -46,7 +46,7 @@ export async function buildProto() {
   const scripts = ['build_proto.mjs', 'build_codecs.mjs'].map((name) => join(root, 'scripts', name));
   const inputs = [
     ...sources,
-    ...['comm', 'queues', 'keys', 'moves', 'status', 'schedules', 'workflows', 'testing'].map(inFolder),
+    ...['comm', 'queues', 'keys', 'moves', 'status', 'schedules', 'workflows', 'testing', 'restore'].map(inFolder),
     ...scripts,
   ];
   const changed_ms = Math.max(...(await Promise.all(inputs.map(changedAt))));

@@ -9,7 +9,7 @@ import { request } from './fixture.js';
 const POLL_MS = 200;
 
 /** Starts a command of `phxqueue` that calls a node. */
-export function cli({ url }: ServeProcess, ...args: string[]): Run {
+export function cli({ url }: Pick<ServeProcess, 'url'>, ...args: string[]): Run {
   return new Run(PHXQUEUE, [...args, '--url', url]);
 }
 

@@ -8,6 +8,7 @@ import { encodeLevelRecord, LeveledStateMachine } from '../paxos/features/levels
 import { replicaSetOf } from '../protocol/cluster_map.js';
 import { CATALOG_STORE } from '../protocol/store_list.js';
 import { AfterGapMachine } from '../store/backup/after_gap.js';
+import { RestoreMarker } from '../store/backup/hold.js';
 import { type PausedList, RestorePause } from '../store/backup/pause.js';
 import { StoreRenewal } from '../store/backup/renewal.js';
 import { TwoCutMachine } from '../store/backup/two_cuts.js';
@@ -45,6 +46,8 @@ export interface Summary {
   readonly warnings: readonly string[];
   /** Set if the target is to be paused. */
   readonly paused?: PausedList | undefined;
+  /** Set if the store is held, because the target asks for that or the old store was held. */
+  readonly held?: true | undefined;
 }
 
 /** A checkpoint without its Paxos membership. */
@@ -56,6 +59,7 @@ export class Rebuilder {
   readonly #raise: (counter: number) => number;
   readonly #renewal: StoreRenewal;
   readonly #pause: RestorePause | undefined;
+  readonly #marker: RestoreMarker;
   readonly #counts: Record<string, number> = {};
   readonly #missing: Set<number>;
 
@@ -68,6 +72,7 @@ export class Rebuilder {
     this.#raise = counterRaiser(target.cluster_id);
     this.#pause = target.paused ? new RestorePause() : undefined;
     this.#renewal = new StoreRenewal(target.id, target.identity.groups, this.#raise, this.#pause);
+    this.#marker = new RestoreMarker(target.cluster_id, target.hold === true && target.service === 'store');
     this.#missing = new Set(Array(target.identity.groups).keys());
   }
 
@@ -123,6 +128,7 @@ export class Rebuilder {
       counts: this.#counts,
       warnings: [...this.#renewal.warnings, ...this.#levelWarnings(), ...this.#pauseWarnings()],
       ...(this.#pause && { paused: this.#pause.list }),
+      ...(this.#marker.is_held && { held: true }),
     };
   }
 
@@ -162,6 +168,7 @@ export class Rebuilder {
       this.#count('lock_keys', [...table.records()].length);
     } else {
       const list = this.#target.node_record?.list;
+      this.#marker.mark(machine.group(group));
       this.#renewal.renew(machine.group(group), list !== undefined && replicaSetOf(list).generation !== '');
       this.#countStore(machine.group(group));
     }

@@ -128,6 +128,7 @@ async function recoverFrom(logs: readonly OldLog[], options: RecoverOptions): Pr
     queues,
     counts: summary.counts,
     ...(summary.paused && { paused: summary.paused }),
+    ...(summary.held && { held: summary.held }),
     warnings: [...updates.map(({ note }) => note), ...summary.warnings],
     may_be_missing: describeMissing(states, logs, survey),
   };

@@ -38,6 +38,8 @@ export interface Target {
   readonly node_record?: NodeRecord;
   /** Pauses every push and schedule. All replicas of a store need the same value. */
   readonly paused?: boolean | undefined;
+  /** Holds the store until it is resumed. All replicas of a store need the same value. */
+  readonly hold?: boolean | undefined;
 }
 
 /** Returns the id of a new cluster: the time in milliseconds and a random number, as 20 hexadecimal digits. */

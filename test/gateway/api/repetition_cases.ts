@@ -46,6 +46,7 @@ const [MEMBERS, STORES] = ['/v1/cluster/members', '/v1/cluster/stores'];
 const ADD_MEMBER: Request = [`POST ${MEMBERS}`, { address: ':a' }];
 const REMOVE_MEMBER: Request = [`DELETE ${MEMBERS}/:a`];
 const ADD_STORE: Request = [`POST ${STORES}`, { addresses: [':b'] }];
+const REPORT_RELAY: Request = ['PUT /v1/relays/shop', { name: 'shop', state: 'sending' }];
 const moveTo = (store: number, fields = {}): Request => ['POST /v1/queues/moved/move', { stores: [store], ...fields }];
 
 /** The cases that need `phxqueue serve`, by route. They run in this order on one cluster with two stores. */
@@ -66,6 +67,10 @@ export const CLUSTER_CASES: Readonly<Record<string, ClusterCase>> = {
   cancelMoves: { before: moveTo(2, { bytes_per_s: 1_024 }), request: ['POST /v1/cluster/moves/cancel', { all: true }] },
   confirmStores: { request: [`POST ${STORES}/confirm`] },
   resetTime: { request: ['POST /v1/cluster/reset-time', {}] },
+  // test/system/backup/hold.test.ts repeats the resume of a cluster that is held.
+  resumeCluster: { request: ['POST /v1/backup/resume', { incarnation: '' }] },
+  reportRelay: { request: REPORT_RELAY },
+  forgetRelay: { before: REPORT_RELAY, request: ['DELETE /v1/relays/shop'] },
   upgradeCluster: { request: ['POST /v1/cluster/upgrade', {}] },
   createBackup: { request: ['POST /v1/backup', {}] },
 };
@@ -322,6 +327,8 @@ export const CASE_OF_METHOD: Readonly<Record<ChangeMethod, string>> = {
   DeleteSource: 'deleteSource',
   DropWaitingSends: 'dropWaitingSends',
   ResetTime: 'resetTime',
+  EndRestoreHold: 'resumeCluster',
+  ForgetRelay: 'forgetRelay',
   StartMoves: 'moveQueue',
   CancelMove: 'cancelMove',
   CancelMoves: 'cancelMove',

@@ -24,12 +24,14 @@ const RULES: Readonly<Record<string, string>> = {
   'any on some queue': 'listQueues whoami getOpenApi openStream',
   'monitor on some queue': 'getStats getMetrics awaitIdle',
   'admin on some queue': 'listMoves',
+  'send on some queue': 'reportRelay',
   any: 'createQueue getQueue getQueueCluster getGroup putGroup',
   send: 'sendMessages sendRaw listSources getSource deleteSource signalMessage signalMessageByDedupId awaitSignalRead',
   receive:
     'receive ack nack extend release watchLeases recordStep suspend spawn checkWorkflowSupport failStep continueAsNew reportRunningSteps',
   read: 'listMessages getMessage getMessageByDedupId followStatus listDeadLetters listChildren',
-  monitor: 'getQueueStats getPush listWorkers getCluster reconcileCluster listMembers listStores listTenants',
+  monitor:
+    'getQueueStats getPush listWorkers getCluster reconcileCluster listMembers listStores listTenants listRelays',
   'monitor or control': 'listSchedules getSchedule',
   control:
     'abortMessage cancelMessage rescheduleMessage putSchedule deleteSchedule pauseSchedule resumeSchedule runSchedule previewSchedule',

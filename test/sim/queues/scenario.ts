@@ -138,6 +138,7 @@ export class QueueApplication implements Application {
         listener?.applied(paxos_group, stamped_by, queue_uid, queue_id);
       },
       restored: (paxos_group) => listener?.restored(paxos_group),
+      resumed: (paxos_group) => listener?.resumed(paxos_group),
     };
     return server;
   }

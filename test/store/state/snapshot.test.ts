@@ -400,6 +400,8 @@ test('an empty Paxos group needs no log and has an empty checkpoint', (t) => {
       member_list: { revision: 0, content: new Uint8Array() },
       store_list: { list: INITIAL_STORE_LIST },
       cursor_gaps: [],
+      last_restore: { id: '', hold: null },
+      relays: new Map(),
     },
   });
 });

@@ -112,6 +112,15 @@ function explainCommand(bytes: Uint8Array): unknown {
       const { based_on, restored_store, list } = command;
       return { type: 'store_list', based_on, restored_store, list: JSON.stringify(list) };
     }
+    case CommandKind.end_restore_hold:
+      return { type: 'end_restore_hold', restore_id: command.restore_id };
+    case CommandKind.relay:
+      return {
+        type: 'relay',
+        put: command.put?.id,
+        forget: command.forget,
+        expire_before_ms: command.expire_before_ms,
+      };
     case CommandKind.partition: {
       const { clock_ms, wall_ms, body } = command;
       return { type: 'partition', clock_ms, wall_ms, ...printable(decode('PartitionCommand', body)) };

@@ -6,6 +6,8 @@ import { MEMBER_ROUTES } from './member_routes.js';
 import { MESSAGE_ROUTES } from './message_routes.js';
 import { MOVE_ROUTES } from './move_routes.js';
 import { QUEUE_ROUTES } from './queue_routes.js';
+import { RELAY_ROUTES } from './relay_routes.js';
+import { RESUME_ROUTES } from './resume_routes.js';
 import type { Route } from './route.js';
 import { SCHEDULE_PREVIEW_ROUTE } from './schedule_preview_route.js';
 import { SCHEDULE_ROUTES } from './schedule_routes.js';
@@ -33,4 +35,6 @@ export const ROUTES: readonly Route[] = [
   ...STORE_ROUTES,
   ...MOVE_ROUTES,
   BACKUP_ROUTE,
+  ...RESUME_ROUTES,
+  ...RELAY_ROUTES,
 ];

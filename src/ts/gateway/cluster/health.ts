@@ -1,6 +1,7 @@
 /** Reduces the state of a cluster to one verdict. The most serious problem gives the reason. */
 import { isNearlyFull } from '../../common/files/disk.js';
 import type { CheckQueuesResponse, QueueProblem } from '../../protocol/messages.js';
+import { RESUME_ADVICE } from '../../protocol/queues/restore.js';
 import type { ClusterJson, NodeJson, StoreJson } from './schemas.js';
 
 /** The replicas report at slightly different times, so a busy cluster always shows a small lag. */
@@ -9,7 +10,7 @@ export const LAG_MAX = 1_000;
 const NAMED_MAX = 3;
 
 type Health = ClusterJson['health'];
-type Masters = Omit<StoreJson, 'time_ahead_ms'>;
+type Masters = Omit<StoreJson, 'time_ahead_ms' | 'held'>;
 
 /** The ids of the stores that refuse some or all requests. */
 export function failedStores(nodes: readonly NodeJson[], stores: readonly Masters[]): number[] {
@@ -66,6 +67,14 @@ export function secondAddresses(nodes: readonly Pick<NodeJson, 'address' | 'repl
     const first = answering.find(({ replica }) => replica === node.replica) ?? node;
     return first === node ? [] : `${first.address} and ${node.address} are the same node, which has only one vote.`;
   });
+}
+
+/** Describes the restore hold, if a store has one. */
+export function holdProblems(stores: readonly Pick<StoreJson, 'store_id' | 'held'>[]): string[] {
+  const held = stores.filter((store) => store.held).map(({ store_id }) => store_id);
+  if (held.length === 0) return [];
+  const part = held.length === stores.length ? '' : ` in store ${held.join(', ')}`;
+  return [`The cluster is held after a restore: it takes sends, but delivers nothing${part}. ${RESUME_ADVICE}`];
 }
 
 /** Adds sentences about things that need attention to a verdict. */

@@ -57,6 +57,7 @@ const STORE = Type.Object({
   feature_level: Type.Nullable(Type.Integer()),
   feature_level_max: Type.Nullable(count('The highest level that all nodes support; null unless all answered.')),
   time_ahead_ms: count("How far the time of one of the store's Paxos groups is ahead of its clocks, at most."),
+  held: Type.Boolean({ description: 'Whether the store delivers nothing until `phxqueue backup resume`.' }),
 });
 
 /** The reply of `GET /v1/cluster`. */

@@ -5,7 +5,15 @@ import { describeLimits } from '../../store_client/operator/limits.js';
 import { callReplica } from '../../store_client/operator/replica_call.js';
 import { fetchStatus, type ReplicaStatus, type StoreTarget } from '../../store_client/operator/status.js';
 import { clockProblems } from './clocks.js';
-import { failedStores, healthOf, secondAddresses, webhookWarnings, withProblems, withQueues } from './health.js';
+import {
+  failedStores,
+  healthOf,
+  holdProblems,
+  secondAddresses,
+  webhookWarnings,
+  withProblems,
+  withQueues,
+} from './health.js';
 import type { ClusterJson, NodeJson, StoreJson } from './schemas.js';
 import { siteWarnings } from './sites.js';
 import { REPORT_TIMEOUT_MS, type Stores, storeTargets } from './stores.js';
@@ -35,7 +43,7 @@ export async function readCluster(source: Stores): Promise<ClusterJson> {
   const failed_stores = source.topology().catalog_store === undefined ? [] : failedStores(nodes, stores);
   const { found, doubts } = await checkQueues(reports, failed_stores);
   const is_unknown = found === NO_FINDINGS && failed_stores.length + doubts.length > 0;
-  const problems = [...reports.flatMap((report) => report.problems), ...doubts];
+  const problems = [...holdProblems(stores), ...reports.flatMap((report) => report.problems), ...doubts];
   return {
     health: withQueues(withProblems(healthOf(nodes, stores, found.empty_stores), problems), found),
     warnings: [...siteWarnings(nodes), ...reports.flatMap(({ warnings }) => warnings), ...webhookWarnings(found)],
@@ -96,7 +104,8 @@ async function readStore(target: StoreTarget): Promise<StoreReport> {
     running.length === 0 ? null : Math.min(...running.map((each) => each[field]));
   const feature_level_max = running.length === replicas.length ? lowest('feature_level_max') : null;
   const time_ahead_ms = Math.max(0, ...running.flatMap(({ clock }) => clock?.groups_ahead_ms ?? []));
-  const store = { store_id, masters, feature_level: lowest('feature_level'), feature_level_max, time_ahead_ms };
+  const held = running.some(({ restore_hold }) => restore_hold);
+  const store = { store_id, masters, feature_level: lowest('feature_level'), feature_level_max, time_ahead_ms, held };
   const limits = describeLimits(
     store_id,
     running.flatMap((each) => each.limits),

@@ -35,6 +35,7 @@ const CHANGE_ARGUMENTS: Partial<Record<keyof Messages, Describe>> = {
     const { queue, group, push } = decode('SetPushRequest', body);
     return { queue, group, pushes: push !== undefined };
   },
+  RelayRequest: (body) => ({ subject: decode('RelayRequest', body).id }),
   ScheduleRequest: (body) => ({ schedule: decode('ScheduleRequest', body).name, ...ofPartition(body) }),
 };
 

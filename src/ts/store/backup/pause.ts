@@ -44,7 +44,7 @@ export class RestorePause {
     for (const partition of partitions.values()) {
       const { queue, queue_id, schedules } = partition;
       for (const schedule of [...(schedules?.after('') ?? [])].filter(({ paused }) => !paused)) {
-        schedules?.set({ ...schedule, paused: true, version: ++schedules.last_version });
+        schedules?.set({ ...schedule, paused: true, is_paused_by_restore: true, version: ++schedules.last_version });
         this.#schedules.push({ queue: queue.name, name: schedule.name });
       }
       if (this.#has_catalog) continue;

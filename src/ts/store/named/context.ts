@@ -194,6 +194,11 @@ export class QueueContext {
     return this.state(this.paxosGroupOf(target)).placements.refusalOf(target);
   }
 
+  /** Whether a Paxos group is held after a restore. */
+  hasRestoreHold(paxos_group: number): boolean {
+    return this.options.machine.features(paxos_group).last_restore.hold !== null;
+  }
+
   leads(paxos_group: number): boolean {
     return !this.is_stopped && this.options.log.mastership(paxos_group).role === 'master';
   }
@@ -246,13 +251,14 @@ export class QueueContext {
 
   #nowIn(paxos_group: number, state: Times): Times {
     const clock_ms = Math.max(this.#clocks.get(paxos_group)?.now_ms() ?? 0, state.clock_ms);
-    const { log, environment } = this.options;
+    const { log, environment, machine } = this.options;
+    const restore_hold = machine.features(paxos_group).last_restore.hold;
     const agreed_ms = log.clock?.now_ms();
     // Without an agreed time, each Paxos group continues from its own, because another one's may be ahead.
     if (agreed_ms === null && state.wall_ms > 1)
-      return { clock_ms, wall_ms: state.wall_ms + clock_ms - state.clock_ms };
+      return { clock_ms, wall_ms: state.wall_ms + clock_ms - state.clock_ms, restore_hold };
     const wall_ms_min = slowestWallMs(state, clock_ms);
-    return { clock_ms, wall_ms: Math.floor(Math.max(agreed_ms ?? environment.wall_ms(), wall_ms_min)) };
+    return { clock_ms, wall_ms: Math.floor(Math.max(agreed_ms ?? environment.wall_ms(), wall_ms_min)), restore_hold };
   }
 
   /** A command with a time that is ahead could follow a reset of the time in the log, and undo it. */

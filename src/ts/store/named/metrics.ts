@@ -141,6 +141,10 @@ export function observeNamedQueues(metrics: ReplicaMetrics, { context, status, w
   metrics.gauge('phxqueue_store_queue_memory_limit_bytes', limit_help, [], (set) =>
     set(context.memory.limits.state_bytes_max),
   );
+  const hold_help = '1 while the store is held after a restore, and delivers nothing until "phxqueue backup resume"';
+  metrics.gauge('phxqueue_store_restore_hold', hold_help, [], (set) =>
+    set(Number(context.options.machine.paxos_groups.some(({ id }) => context.hasRestoreHold(id)))),
+  );
   const waits_help = 'Callers that wait for the outcome of a message';
   metrics.gauge('phxqueue_store_outcome_waits', waits_help, [], (set) => set(status.waits.count));
   const watch_help = 'Watch and Lease requests that wait for messages of named queues';

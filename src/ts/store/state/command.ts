@@ -15,7 +15,9 @@
 import { hasFeature } from '../../common/queue_api/feature_levels.js';
 import { assert } from '../../errors.js';
 import { CATALOG_KIND } from '../named/replicated/catalog/feature.js';
+import { RELAY_KIND } from '../named/replicated/catalog/relay_table.js';
 import { STORE_LIST_KIND } from '../named/replicated/catalog/store_list.js';
+import { END_RESTORE_HOLD_KIND } from '../named/replicated/last_restore.js';
 import { PARTITION_KIND } from '../named/replicated/leases/command.js';
 import { BURY_KIND, DROP_KIND } from '../numbered/dead_letters/command.js';
 import { DELAY_KIND } from '../numbered/delayed/command.js';
@@ -45,6 +47,8 @@ export const CommandKind = {
   catalog: CATALOG_KIND,
   member_list: MEMBER_LIST_KIND,
   store_list: STORE_LIST_KIND,
+  end_restore_hold: END_RESTORE_HOLD_KIND,
+  relay: RELAY_KIND,
 } as const;
 const COMMAND_VERSION = 1;
 const SEQUENCED_ADD_VERSION = 2;

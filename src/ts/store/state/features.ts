@@ -1,8 +1,10 @@
 /** The registry of features. Command dispatch, snapshots and `GroupState` are all derived from this one table. */
 import { CATALOG_FEATURE } from '../named/replicated/catalog/feature.js';
+import { RELAY_TABLE_FEATURE } from '../named/replicated/catalog/relay_table.js';
 import { STORE_LIST_FEATURE } from '../named/replicated/catalog/store_list.js';
 import { CHANGES_FEATURE } from '../named/replicated/changes/records.js';
 import { COUNTER_FLOOR_FEATURE } from '../named/replicated/counter_floor.js';
+import { LAST_RESTORE_FEATURE } from '../named/replicated/last_restore.js';
 import { PARTITIONS_FEATURE } from '../named/replicated/leases/feature.js';
 import { DEAD_LETTERS_FEATURE } from '../numbered/dead_letters/feature.js';
 import { DEDUP_FEATURE } from '../numbered/dedup/feature.js';
@@ -29,6 +31,8 @@ export const FEATURES = {
   changes: CHANGES_FEATURE,
   counter_floor: COUNTER_FLOOR_FEATURE,
   store_list: STORE_LIST_FEATURE,
+  last_restore: LAST_RESTORE_FEATURE,
+  relays: RELAY_TABLE_FEATURE,
 };
 
 type Features = typeof FEATURES;

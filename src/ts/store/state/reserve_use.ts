@@ -13,10 +13,13 @@ const RESERVE_USE: Readonly<Record<StoreCommand['kind'], 'no' | 'work' | 'carry'
   [CommandKind.audit]: 'work',
   [CommandKind.replay]: 'work',
   [CommandKind.bury]: 'work',
+  [CommandKind.relay]: 'work',
   [CommandKind.fence]: 'carry',
   [CommandKind.store_list]: 'carry',
   [CommandKind.cursors]: 'always',
   [CommandKind.drop]: 'always',
+  // A held store cannot drain.
+  [CommandKind.end_restore_hold]: 'always',
   // An operator may replace a full node with a larger one.
   [CommandKind.member_list]: 'always',
   // See ../named/master/full_disk.ts and ../named/master/catalog/allowance.ts.

@@ -38,7 +38,7 @@ export interface QueueState {
 
 /** Applies the chosen commands of all Paxos groups of a store, and writes and restores their checkpoints. */
 export class StoreStateMachine implements StateMachine {
-  /** Called after an ADD has been applied to a queue, to wake long polls. Must not throw. */
+  /** Called after an ADD has been applied to a queue or its restore hold has ended, to wake long polls. Must not throw. */
   onAppended: (queue_id: number) => void = () => undefined;
   /** Called when a Paxos group gains delayed items, from a command or from a checkpoint. Must not throw. */
   onDelayed: (group: number) => void = () => undefined;

@@ -103,6 +103,8 @@ function parsePage(page: unknown) {
     /** Set by the catalog's master while the catalog may disagree with a store. */
     catalog_problem: typeof fields['catalog_problem'] === 'string' ? fields['catalog_problem'] : '',
     leads_catalog: fields['leads_catalog'] === true,
+    /** Whether the replica leads a Paxos group that is held after a restore. */
+    restore_hold: fields['restore_hold'] === true,
     /** The copies of partitions that the replica leads and does not serve. */
     stopped_copies: asArray(fields['stopped_copies']).map(parseStoppedCopy),
     /** The limits that stop sends, and are nearly used up. */

@@ -114,6 +114,7 @@ class StreamsApplication implements Application {
         listener?.applied(paxos_group, stamped_by, queue_uid, queue_id);
       },
       restored: (paxos_group) => listener?.restored(paxos_group),
+      resumed: (paxos_group) => listener?.resumed(paxos_group),
     };
     return server;
   }

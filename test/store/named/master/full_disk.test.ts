@@ -6,6 +6,7 @@ import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';
 import { StepKind } from '../../../../src/ts/protocol/queues/workflows.js';
 import { targetOf } from '../../../../src/ts/store/named/context.js';
 import type { Operation } from '../../../../src/ts/store/named/master/full_disk.js';
+import { encodeRelayCommand } from '../../../../src/ts/store/named/replicated/catalog/relay_table.js';
 import { encodeBury } from '../../../../src/ts/store/numbered/dead_letters/command.js';
 import { DeadLetterService } from '../../../../src/ts/store/numbered/dead_letters/service.js';
 import { encodeDelay } from '../../../../src/ts/store/numbered/delayed/command.js';
@@ -305,7 +306,7 @@ test('of the commands of numbered queues, only those that free space pass the la
     Object.entries(CommandKind).flatMap(([name, kind]) =>
       fitsInReserve({ admitsWork: () => false, admitsCarry: () => admits }, 0, [Uint8Array.of(kind)]) ? name : [],
     );
-  t.deepEqual(fitting(false), ['cursors', 'drop', 'partition', 'catalog', 'member_list']);
+  t.deepEqual(fitting(false), ['cursors', 'drop', 'partition', 'catalog', 'member_list', 'end_restore_hold']);
   t.deepEqual(fitting(true), ['cursors', 'drop', 'fence', 'partition', 'catalog', 'member_list', 'store_list']);
 });
 
@@ -344,7 +345,9 @@ test('after every command of numbered queues has been repeated on a full disk, a
     settled_below: 0,
     items: [{ due_ms: 1, sequence: 0, item }],
   };
-  type Kind = Exclude<keyof typeof CommandKind, 'partition' | 'catalog' | 'member_list' | 'store_list'>;
+  // A Paxos group proposes the end of its restore hold only while it has one.
+  type Untested = 'partition' | 'catalog' | 'member_list' | 'store_list' | 'end_restore_hold';
+  type Kind = Exclude<keyof typeof CommandKind, Untested>;
   const cases: Record<Kind, [ending: string, call: (round: number) => Promise<unknown>]> = {
     delay: ['store_full', () => log.propose(0, encodeDelay(delay))],
     audit: ['store_full', () => log.propose(0, encodeAudit(0, []))],
@@ -352,6 +355,7 @@ test('after every command of numbered queues has been repeated on a full disk, a
     replay: ['store_full', (round) => log.propose(0, encodeReplay(`${round}`, []))],
     bury: ['store_full', () => log.propose(0, bury(1))],
     fence: ['store_full', (token) => log.propose(0, encodeFence([{ queue_id: 1, consumer_group: 1, token }]))],
+    relay: ['store_full', () => log.propose(0, encodeRelayCommand({ forget: 'shop' }))],
     // No floor stops these two, so their requests must stop writing by themselves.
     cursors: ['no write', () => acknowledge(1n)],
     drop: ['no write', () => drop(1n)],

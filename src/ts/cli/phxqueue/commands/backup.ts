@@ -17,6 +17,7 @@ import type { TlsFlags } from '../tls_flags.js';
 import { integerParser, parseBytes } from '../values.js';
 import { parseDataFolder } from '../variables.js';
 import { pausedOption, printPaused } from './resume.js';
+import { holdOption, printHeld } from './resume_hold.js';
 
 /** A backup starts again if the replica that it reads from, or the node that it streams through, fails. */
 const RESTARTS_MAX = 2;
@@ -42,6 +43,7 @@ interface RestoreFlags {
   readonly store?: number;
   readonly rejoin?: boolean;
   readonly paused?: boolean;
+  readonly hold?: boolean;
   readonly json?: boolean;
 }
 
@@ -84,6 +86,7 @@ export function register(program: Command): void {
       nodes of its own. Start the nodes of the later stores with --join and an address of store 1.`,
     examples: [
       'phxqueue backup restore monday.backup --data restored',
+      'phxqueue backup restore monday.backup --data restored --hold',
       'phxqueue backup restore monday.backup --data trial --paused',
       'phxqueue backup restore monday.backup --data restored --peers a:7401,b:7401,c:7401 --self a:7401',
       'phxqueue backup restore monday.backup --data restored --store 2 --self d:7401 --rejoin',
@@ -96,6 +99,7 @@ export function register(program: Command): void {
     .option('--self <host:port>', 'The address of the node that gets this folder.')
     .option('--store <id>', 'The store that this node gets, if the backup has several.', integerParser(1))
     .option('--rejoin', 'Replace only this store, in the cluster whose other stores still run.')
+    .addOption(holdOption())
     .addOption(pausedOption())
     .addOption(
       new Option(
@@ -187,10 +191,9 @@ async function restore(file: string, flags: RestoreFlags): Promise<void> {
   const { restoreBackup, storesIn } = await import('../../../restore/from_backup.js');
   const { pausedFileIn } = await import('../../../restore/paused_list.js');
   const target = await targetOf(flags);
-  const { manifest, counts, warnings, paused } = await withProgress((report) =>
-    restoreBackup(file, { ...target, store: flags.store, rejoin: flags.rejoin, paused: flags.paused }, (phase, at) =>
-      report(describe(phase, at)),
-    ),
+  const choices = { store: flags.store, rejoin: flags.rejoin, paused: flags.paused, hold: flags.hold };
+  const { manifest, counts, warnings, paused, held } = await withProgress((report) =>
+    restoreBackup(file, { ...target, ...choices }, (phase, at) => report(describe(phase, at))),
   );
   const { data_dir, cluster_id, identity, voters } = target;
   const { began_at } = manifest;
@@ -204,8 +207,9 @@ async function restore(file: string, flags: RestoreFlags): Promise<void> {
     counts,
     warnings,
     paused,
+    held,
   };
-  const same_flags = `${flags.paused ? '--paused ' : ''}--cluster-id ${cluster_id}`;
+  const same_flags = `${flags.hold ? '--hold ' : ''}${flags.paused ? '--paused ' : ''}--cluster-id ${cluster_id}`;
   printResult(flags, result, () => {
     print(`Restored the backup of ${printable(began_at)} into ${data_dir}.`);
     printFields(Object.entries(counts).map(([name, count]) => [name.replaceAll('_', ' '), count]));
@@ -219,6 +223,7 @@ async function restore(file: string, flags: RestoreFlags): Promise<void> {
       print('Start the nodes of the later stores with --self, and with --join and the address of a node of store 1.');
       print('Take a new backup once the cluster runs. This one cannot replace a single store of the new cluster.');
     }
+    if (held) printHeld();
     if (paused !== undefined) printPaused(pausedFileIn(data_dir), paused);
   });
 }

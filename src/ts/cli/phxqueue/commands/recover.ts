@@ -7,6 +7,7 @@ import { addCommand } from '../command.js';
 import { print, printable, printFields, printResult, printTable, withProgress } from '../output.js';
 import { parseDataFolder } from '../variables.js';
 import { pausedOption, printPaused } from './resume.js';
+import { holdOption, printHeld } from './resume_hold.js';
 
 interface Flags {
   readonly data?: string;
@@ -16,6 +17,7 @@ interface Flags {
   readonly dryRun?: boolean;
   readonly dropUnusable?: boolean;
   readonly paused?: boolean;
+  readonly hold?: boolean;
   readonly json?: boolean;
 }
 
@@ -46,6 +48,7 @@ export function register(program: Command): void {
     .option('--cluster-id <id>', 'For the other replicas of a lock server: the id that the first run printed.')
     .option('--dry-run', 'Print the report, and write nothing.')
     .option('--drop-unusable', 'Start a Paxos group empty if no folder has an intact checkpoint of it.')
+    .addOption(holdOption())
     .addOption(pausedOption())
     .option('--json', 'Print JSON for scripts.')
     .action(run);
@@ -53,7 +56,7 @@ export function register(program: Command): void {
 
 async function run(folders: string[], flags: Flags): Promise<void> {
   const { dryRun: dry_run = false, dropUnusable: drop_unusable } = flags;
-  const target = { paused: flags.paused, ...(await targetOf(flags)) };
+  const target = { paused: flags.paused, hold: flags.hold, ...(await targetOf(flags)) };
   const { recover } = await import('../../../restore/recover.js');
   const { pausedFileIn } = await import('../../../restore/paused_list.js');
   const report = await withProgress((onProgress) => recover({ folders, target, dry_run, drop_unusable, onProgress }));
@@ -61,6 +64,7 @@ async function run(folders: string[], flags: Flags): Promise<void> {
   printResult(flags, { ...written, ...report }, () => {
     printReport(report);
     print(`\n${dry_run ? 'This was a dry run: nothing was written.' : printable(nextStep(target, report))}`);
+    if (report.held && !dry_run) printHeld();
     if (report.paused !== undefined && !dry_run) printPaused(pausedFileIn(target.data_dir), report.paused);
   });
 }

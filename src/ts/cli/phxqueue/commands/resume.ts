@@ -1,22 +1,24 @@
-/** `phxqueue backup resume`: undoes the `--paused` of a restore or a recovery. */
+/** `phxqueue backup resume`. With files, it undoes the `--paused` of a restore or a recovery. */
 import { type Command, Option } from 'commander';
 import { decodeText } from '../../../common/files/text_encoding.js';
+import { UsageError } from '../../../common/options/command_line.js';
 import { cleanPath } from '../../../common/options/typed_values.js';
 import { PhxQueueError } from '../../../sdk/errors.js';
 import type { NameInQueue, PausedList } from '../../../store/backup/pause.js';
 import { formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
-import { addClientCommand, type ClientOptions, findCommand } from '../command.js';
+import { addClientCommand, findCommand } from '../command.js';
 import { readOptionFile } from '../input.js';
 import { print, printable, printError, printResult, printWarning, withProgress } from '../output.js';
-import { collect } from '../values.js';
+import { collect, parseDurationOption } from '../values.js';
+import { type ResumeHoldOptions, resumeHold, WAIT_DEFAULT_MS } from './resume_hold.js';
 
 /** The part of a queue's path under which each kind is resumed. */
 const FOLDERS = { pushes: 'groups', schedules: 'schedules' } as const;
 const KINDS = ['pushes', 'schedules'] as const;
 const GONE = ['queue_not_found', 'group_not_found', 'schedule_not_found'];
 
-interface ResumeOptions extends ClientOptions {
+interface ResumeOptions extends ResumeHoldOptions {
   readonly queue?: readonly string[];
   readonly only?: keyof PausedList;
 }
@@ -24,15 +26,28 @@ interface ResumeOptions extends ClientOptions {
 /** Adds the command. */
 export function register(program: Command): void {
   addClientCommand(findCommand(program, 'backup'), 'resume', {
-    summary: 'Resume the pushes and schedules that a restore or a recovery has paused.',
-    details: `What was already paused in the backup stays paused. With several stores, pass the file of one node of each
-      store. Repeat the command if it fails.`,
+    summary: 'Resume a cluster that a restore or a recovery has held, or the pushes and schedules that it has paused.',
+    details: `Without a file, the command ends --hold. It first waits until every relay that the cluster knows has sent
+      its rows again, and exits with 1 if one is missing or blocked. It lists the workflows that may have run in the lost
+      time.
+
+      With files, it undoes --paused. What was already paused in the backup stays paused. With several stores, pass the
+      file of one node of each store. A restore with both flags needs both forms. Repeat the command if it fails.`,
     examples: [
+      'phxqueue backup resume',
+      'phxqueue backup resume --wait 0s --force',
       'phxqueue backup resume restored/paused.json',
       'phxqueue backup resume restored/paused.json --queue reports --only schedules',
     ],
   })
-    .argument('<file...>', 'The paused.json that --paused has written into the data folder.')
+    .argument('[file...]', 'The paused.json that --paused has written into the data folder.')
+    .option(
+      '--wait <duration>',
+      `How long to wait for relays. (default: ${WAIT_DEFAULT_MS / 1_000}s)`,
+      parseDurationOption,
+    )
+    .option('--force', 'Resume after the wait although a relay has not caught up.')
+    .option('--dry-run', 'Only list the relays and the workflows.')
     .option('--queue <queue>', 'Resume only what belongs to this queue. May be repeated.', collect)
     .addOption(new Option('--only <kind>', 'Resume only one kind.').choices(KINDS))
     .action(resume);
@@ -53,7 +68,16 @@ export function printPaused(file: string, { pushes, schedules }: PausedList): vo
     print(printable(`Once the cluster runs, resume them with: phxqueue backup resume ${file}`));
 }
 
-async function resume(files: readonly string[], options: ResumeOptions): Promise<void> {
+function resume(files: readonly string[], options: ResumeOptions): Promise<void> {
+  const { queue, only, wait, force, dryRun } = options;
+  if (files.length === 0 && (queue ?? only) !== undefined)
+    throw new UsageError('--queue and --only need the paused.json of a restore');
+  if (files.length > 0 && (wait ?? force ?? dryRun) !== undefined)
+    throw new UsageError('--wait, --force and --dry-run are for a held cluster: leave out the file');
+  return files.length === 0 ? resumeHold(options) : resumePaused(files, options);
+}
+
+async function resumePaused(files: readonly string[], options: ResumeOptions): Promise<void> {
   const { parsePausedList } = await import('../../../restore/paused_list.js');
   const lists: PausedList[] = [];
   for (const file of files)

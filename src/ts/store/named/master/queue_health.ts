@@ -58,11 +58,14 @@ export class QueueHealth {
   }
 
   /** The fields of the replica's status page. */
-  status(): { leads_catalog: boolean; stopped_copies: StoppedCopy[] } {
+  status(): { leads_catalog: boolean; restore_hold: boolean; stopped_copies: StoppedCopy[] } {
     const { context } = this.#sources;
     const { catalog } = context.options.machine.features(CATALOG_GROUP);
     const leads_catalog = context.leads(CATALOG_GROUP) && catalog.cluster_id !== 0;
-    return { leads_catalog, stopped_copies: this.#stoppedCopies() };
+    // A follower may not have applied the end of the hold yet.
+    const { paxos_groups } = context.options.machine;
+    const restore_hold = paxos_groups.some(({ id }) => context.hasRestoreHold(id) && context.leads(id));
+    return { leads_catalog, restore_hold, stopped_copies: this.#stoppedCopies() };
   }
 
   /** Handles a CheckQueues request. */

@@ -28,6 +28,7 @@ import { digestThrough, isResumable, readFormerDeliveries } from './resume.js';
 import { firstReadable } from './retained_range.js';
 
 const MS_PER_S = 1_000;
+const BEFORE_ALL_ITEMS: Timestamp = { seconds: -1, milliseconds: 0 };
 
 /**
  * The sender of a Get. Within a GetMany, `gone` becomes true as soon as one of the Gets is answered, which ends the
@@ -277,7 +278,7 @@ class GetOperation {
           scanned_max: former_items,
           bytes_max,
           cutoff: is_reply ? this.#cutoff() : null,
-          by_append_time: delay_ms > 0n,
+          by_append_time: delay_ms > 0n || this.#isHeld(),
           wants_append_time: process_id !== 0n,
           wants: (item) => item.isFor(consumer_group_id) && !view.skips(item, queue.queue_id, consumer_group_id),
           value: (instance) => log.value(queue.group, instance),
@@ -336,12 +337,18 @@ class GetOperation {
    * as an absolute `atime`. The time spent long-polling is added to `atime`, so that items become due during the wait.
    */
   #cutoff(): Timestamp | null {
+    if (this.#isHeld()) return BEFORE_ALL_ITEMS;
     const { delay_ms } = this.#request;
     if (delay_ms > 0n) return toTimestamp(Math.max(0, this.#dependencies.wall_ms() - Number(delay_ms)));
     const seconds = Number(this.#request.atime);
     if (seconds === 0) return null;
     const total_ms = this.#request.atime_ms + Math.floor(this.#waited_ms);
     return { seconds: seconds + Math.floor(total_ms / MS_PER_S), milliseconds: total_ms % MS_PER_S };
+  }
+
+  /** A restore hold lets only random Gets read, with which operators inspect a queue. */
+  #isHeld(): boolean {
+    return !this.#request.random && this.#dependencies.machine.features(this.#group).last_restore.hold !== null;
   }
 
   #untilDue_ms(item_time: Timestamp): number {

@@ -82,6 +82,7 @@ export class AbsentGroups {
     for (const queue of machine.queues()) {
       const { queue_id, group, cursors } = queue;
       if (now_ms - (this.#led_since_ms.get(group) ?? now_ms) < wait_ms) continue;
+      if (machine.features(group).last_restore.hold !== null) continue;
       const absent = groupsOf(queue_id).filter(isAbsent);
       if (absent.length === 0) continue;
       const target = expirableThrough(queue, absent, context);

@@ -24,6 +24,8 @@ import type { WaitingSendMethod } from '../forwarding/waiting_send_methods.js';
 import { completedPlacements, installPlaced } from '../moves/copies.js';
 import type { MoveMethod } from '../moves/service.js';
 import type { PushMethod } from '../push/push_methods.js';
+import type { RestoreHoldMethod } from '../restore/hold_service.js';
+import type { RelayMethod } from '../restore/relay_reports.js';
 import { removeDeadLetters } from '../results/dead_letter_removal.js';
 import { messageNotFound } from '../results/reports.js';
 import type { StatusMethod } from '../results/status_methods.js';
@@ -43,6 +45,8 @@ type AdminMethod = Exclude<
   | KeyMethod
   | MoveMethod
   | PushMethod
+  | RelayMethod
+  | RestoreHoldMethod
   | StatusMethod
   | ScheduleMethod
   | SourceMethod

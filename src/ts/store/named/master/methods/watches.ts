@@ -178,7 +178,7 @@ export class Watches {
   /** Serves a group's subscriptions right after a command has been proposed that may make `count` messages ready. */
   expect(partition: Partition, group: LeaseGroup, count: number): void {
     // A rate-limited group must take its tokens before it leases, which needs the messages to be ready.
-    if (group.entry.paused || group.settings.rate_per_s > 0) return;
+    if (group.entry.paused || group.settings.rate_per_s > 0 || this.#isHeld(partition)) return;
     this.#supplyOf(partition, group).expect(count);
     const line = this.#lines.get(partition.queue.queue_uid)?.get(group.entry.group_id);
     if (line !== undefined) this.#serve(line);
@@ -195,7 +195,11 @@ export class Watches {
     // A worker that keeps up asks after every command, and nearly always finds all messages in flight.
     if (group.ledger.open_count === group.unsettled.in_flight.size || this.#rates.throttledMs(group) > 0) return 0;
     if (this.#context.state(this.#context.paxosGroupOf(partition)).placements.isSuspended(partition)) return 0;
-    return this.#context.memory.available(partition, group);
+    return this.#isHeld(partition) ? 0 : this.#context.memory.available(partition, group);
+  }
+
+  #isHeld(partition: Pick<CommandTarget, 'queue_id'>): boolean {
+    return this.#context.hasRestoreHold(this.#context.paxosGroupOf(partition));
   }
 
   /**
@@ -206,6 +210,7 @@ export class Watches {
     const available = this.available(target);
     const group = available > 0 ? undefined : this.#context.find(target)?.groups.get(target.group_id);
     if (!(group instanceof LaneGroup) || group.entry.paused || this.#rates.throttledMs(group) > 0) return available;
+    if (this.#isHeld(target)) return 0;
     return Number(group.scheduler.next_due_ms <= this.#context.now(this.#context.paxosGroupOf(target)).clock_ms);
   }
 

@@ -9,9 +9,10 @@ import {
   type Move,
   type QueueTarget,
 } from '../../../../protocol/messages.js';
-import { checkArgument } from '../../../../protocol/queues/errors.js';
+import { checkArgument, QueueError } from '../../../../protocol/queues/errors.js';
 import { destinationOf } from '../../../../protocol/queues/placement.js';
 import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import { readRestore } from '../../../../store_client/queues/restore_client.js';
 import { SectionWriter } from '../../../shared/sections.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
@@ -118,6 +119,7 @@ export class Upload {
       }
       if (bytes > FROZEN_COMMANDS_MAX * this.#command_bytes && rounds < CATCH_UP_ROUNDS_MAX) continue;
       await this.#checkTargetLevel();
+      await this.#checkTargetHold();
       if (this.#may_freeze) await this.#context.apply(this.#source, 'move', { step: 'freeze', epoch: move.epoch });
       else yield this.#pause(TURN_MS);
     }
@@ -187,6 +189,15 @@ export class Upload {
   async #checkTargetLevel(): Promise<void> {
     const feature = PARTITION_FORMATS.find((each) => this.#context.hasFeature(this.#paxos_group, each));
     if (feature !== undefined) await this.#connection.levels.check(feature, STEP_OPTIONS, [destinationOf(this.move)]);
+  }
+
+  /** Rejects with `unavailable` while the partition would escape its restore hold, so the move waits for the resume. */
+  async #checkTargetHold(): Promise<void> {
+    if (!this.#context.hasRestoreHold(this.#paxos_group)) return;
+    const { store_id, is_held } = await readRestore(this.#connection, this.move.to_store, STEP_OPTIONS);
+    if (is_held) return;
+    const problem = `the partition is held after a restore, but store ${store_id} is not`;
+    throw new QueueError('unavailable', `${problem}: the move continues after "phxqueue backup resume"`);
   }
 
   #encodeState(): Uint8Array[] {

@@ -35,7 +35,7 @@ export class ScheduleRunner {
 
   /** Makes sure that the timer is set for the next run of a partition, if that is near. */
   check(partition: Partition): void {
-    if (partition.schedules === null) return;
+    if (partition.schedules === null || this.#context.hasRestoreHold(this.#paxos_group)) return;
     const wait_ms = partition.schedules.wake_ms - this.#wallMs();
     if (wait_ms > TIMER_MS_MAX) return;
     this.#soon.add(partition);

@@ -112,10 +112,11 @@ export class ScheduleService {
   async #pause(target: QueueTarget, request: ScheduleRequest): Promise<ScheduleResponse> {
     const { name, paused } = request;
     await this.#once(target, request, 'pause', (partition, change) => {
-      const { version, definition, next_ms } = requireSchedule(partition, name);
+      const { version, definition, next_ms, is_paused_by_restore } = requireSchedule(partition, name);
+      // An operator's pause skips its runs. The pause of a restore is part of an outage, whose runs follow `missed`.
       const resumption = (): Partial<ScheduleCommand> => ({
         version,
-        next_ms: timetableOf(definition.times, next_ms).next(this.#wallMs(target)),
+        next_ms: is_paused_by_restore ? next_ms : timetableOf(definition.times, next_ms).next(this.#wallMs(target)),
       });
       return this.#apply(target, { name, change, ...(paused ? { pause: true } : resumption()) });
     });

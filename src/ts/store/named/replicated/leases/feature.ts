@@ -96,6 +96,8 @@ export interface PartitionListener {
   applied(paxos_group: number, stamped_by: number, queue_uid: number, queue_id: number): void;
   /** Called after a checkpoint has replaced the partitions of a Paxos group. */
   restored(paxos_group: number): void;
+  /** Called after the restore hold of a Paxos group has ended. */
+  resumed(paxos_group: number): void;
 }
 
 type Result = PartitionResults[keyof PartitionResults];
@@ -145,6 +147,7 @@ export function beginCommand(
     steps: () => budget?.steps ?? new StepBudget(STEP_MESSAGES_MAX),
     clock_ms: state.clock_ms,
     wall_ms: state.wall_ms,
+    restore_hold: paxos_group.features.last_restore.hold,
     locate({ buffer, byteOffset, length }) {
       assert(buffer === body_buffer, 'a decoded field is a view of its command');
       const start = byteOffset - body_start;

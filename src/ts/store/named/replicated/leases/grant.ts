@@ -29,7 +29,7 @@ export function grantLeases(
   const { unsettled } = group;
   const reply = new LeaseReply(group, command, now);
   const repeated = unsettled.leasedBy(reply.request);
-  if (repeated.length > 0 || group.entry.paused) {
+  if (repeated.length > 0 || group.entry.paused || now.restore_hold) {
     for (const delivery of repeated) {
       unsettled.setState(delivery, DeliveryState.IN_FLIGHT, Math.max(delivery.due_ms, reply.deadline_ms));
       if (delivery.batch !== null) delivery.batch.is_repeated = true;

@@ -144,7 +144,7 @@ export function endDueTimers(group: LeaseGroup, now: CommandContext): void {
       if (hasFeature(now.level, 'refunded_expiries')) leased.is_expiry_counted = true;
     }
   }
-  while (group.next_wake_ms <= now.wall_ms && now.steps().take()) {
+  while (!now.restore_hold && group.next_wake_ms <= now.wall_ms && now.steps().take()) {
     const waiting = unsettled.suspended.first;
     if (waiting !== undefined) unsettled.wake(waiting, now.wall_ms);
   }

@@ -215,9 +215,9 @@ function readyReason(
   group: LeaseGroup,
   ref: MessageRef,
   delivery: Delivery | undefined,
-  { clock_ms }: Times,
+  { clock_ms, restore_hold }: Times,
 ): ReadyReason {
-  if (group.entry.paused) return 'pause';
+  if (group.entry.paused || restore_hold) return 'pause';
   const if_eligible = group instanceof LaneGroup && group.free_slots <= 0 ? 'concurrency' : 'worker';
   if (!(group instanceof LaneGroup) || group.is_behind) return delivery?.previous ? 'key' : if_eligible;
   const { scheduler } = group;

@@ -46,11 +46,14 @@ export function hasUnconvertedWaits({ control, shared }: Partition): boolean {
 }
 
 /** The time until a partition needs a tick for a lease, a backoff, a wait, a delay, a hold or a tenant's rate, or Infinity. */
-export function timeToNextTimer({ delayed, groups, shared, control }: Partition, { clock_ms, wall_ms }: Times): number {
+export function timeToNextTimer({ delayed, groups, shared, control }: Partition, now: Times): number {
+  const { clock_ms, wall_ms } = now;
   if (shared?.is_behind === true || control?.is_behind === true) return 0;
   let wait_ms = delayed.next_due_ms - wall_ms;
-  for (const group of groups.values())
-    wait_ms = Math.min(wait_ms, group.next_due_ms - clock_ms, group.next_wake_ms - wall_ms);
+  for (const group of groups.values()) {
+    wait_ms = Math.min(wait_ms, group.next_due_ms - clock_ms);
+    if (!now.restore_hold) wait_ms = Math.min(wait_ms, group.next_wake_ms - wall_ms);
+  }
   for (const { scheduler } of shared?.groups ?? []) wait_ms = Math.min(wait_ms, scheduler.next_due_ms - clock_ms);
   return wait_ms;
 }
@@ -67,6 +70,6 @@ export function hasExpiredData(partition: Partition, now: Times): boolean {
   return times.some((time_ms) => time_ms !== undefined && time_ms <= expiredThrough(partition, now));
 }
 
-function expiredThrough({ settings }: Partition, { wall_ms }: Times): number {
-  return settings.retention_ms === 0 ? Number.NEGATIVE_INFINITY : wall_ms - settings.retention_ms;
+function expiredThrough({ settings }: Partition, { wall_ms, restore_hold }: Times): number {
+  return settings.retention_ms === 0 || restore_hold ? Number.NEGATIVE_INFINITY : wall_ms - settings.retention_ms;
 }

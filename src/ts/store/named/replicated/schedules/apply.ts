@@ -90,7 +90,7 @@ export function changeSchedule(partition: Partition, command: ScheduleCommand, n
   } else if (command.pause !== schedule.paused) {
     schedules.last_version += 1;
     const times = { version: schedules.last_version, next_ms: Math.max(schedule.next_ms, next_ms) };
-    schedules.set({ ...schedule, ...times, paused: command.pause });
+    schedules.set({ ...schedule, ...times, paused: command.pause, is_paused_by_restore: false });
   }
   return 0;
 }
@@ -120,6 +120,7 @@ function declare(schedules: Schedules, { name, next_ms }: ScheduleCommand, defin
     ...(earlier ?? { name, paused: false, last_ms: 0, missed_runs: 0, last_partition: 0, last_forwarded: 0 }),
     definition,
     last_outcome: '',
+    is_paused_by_restore: earlier?.is_paused_by_restore ?? false,
     version: schedules.last_version,
     next_ms: earlier !== undefined && hasSameTimes(earlier.definition, definition) ? earlier.next_ms : next_ms,
   });

@@ -1,0 +1,125 @@
+/** `phxqueue backup resume` without a file: ends the `--hold` of a restore or a recovery. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Option } from 'commander';
+import type { Relay, Relays } from '../../../gateway/api/relay_routes.js';
+import type { RestoredWorkflows } from '../../../gateway/api/resume_routes.js';
+import { RESTORED_WORKFLOWS_MAX, RESUME_ADVICE } from '../../../protocol/queues/restore.js';
+import { PhxQueueError } from '../../../sdk/errors.js';
+import { formatCount } from '../../table.js';
+import { type Api, withApi } from '../api.js';
+import type { ClientOptions } from '../command.js';
+import { print, printable, printError, printResult, printTable, withProgress } from '../output.js';
+
+/** The default of `--wait`. */
+export const WAIT_DEFAULT_MS = 60_000;
+const POLL_MS = 100;
+/** The most workflows that are printed without `--json`. */
+const PRINTED_WORKFLOWS_MAX = 50;
+
+/** The flags that concern the hold. */
+export interface ResumeHoldOptions extends ClientOptions {
+  readonly wait?: number;
+  readonly force?: boolean;
+  readonly dryRun?: boolean;
+}
+
+/** What the command has found and done. `--json` prints it. */
+interface Outcome {
+  /** `held` means that the cluster is still held. */
+  readonly status: 'resumed' | 'not_held' | 'held';
+  readonly relays: readonly Relay[];
+  readonly workflow_count: number;
+  readonly workflows: RestoredWorkflows['workflows'];
+}
+
+/** Returns the option with which a restore or a recovery holds the cluster. */
+export function holdOption(): Option {
+  return new Option(
+    '--hold',
+    'Take sends, but deliver nothing until "phxqueue backup resume" without a file. Give it on every node.',
+  );
+}
+
+/** Says that a restored store is held, and how to resume it. */
+export function printHeld(): void {
+  print(`The store is held: it takes sends, but delivers nothing. Start its nodes. ${RESUME_ADVICE}`);
+}
+
+/** Waits for the relays, and ends the hold. Sets the exit code to 1 if a relay keeps the cluster held. */
+export async function resumeHold(options: ResumeHoldOptions): Promise<void> {
+  const outcome = await withApi(options, (api) => withProgress((report) => waitAndResume(api, options, report)));
+  printResult(options, outcome, () => printOutcome(outcome, options));
+  if (outcome.status !== 'held' || options.dryRun) return;
+  printError(
+    'The cluster is still held. Start or repair those relays and try again, or give up their rows with --force.',
+  );
+  process.exitCode = 1;
+}
+
+async function waitAndResume(api: Api, options: ResumeHoldOptions, report: (text: string) => void): Promise<Outcome> {
+  const { force = false, dryRun = false, wait = dryRun ? 0 : WAIT_DEFAULT_MS } = options;
+  const until_ms = performance.now() + wait;
+  let awaited_incarnation: string | undefined;
+  for (; ; await sleep(POLL_MS)) {
+    const { incarnation, held, relays } = await api.request<Relays>('GET', '/v1/relays');
+    if (!held) return { status: 'not_held', relays, workflow_count: 0, workflows: [] };
+    awaited_incarnation ??= incarnation;
+    if (incarnation !== awaited_incarnation)
+      throw new Error('the cluster was restored again while this command waited, and is still held');
+    const behind = relays.filter(({ state }) => state !== 'caught_up');
+    const is_time_up = performance.now() >= until_ms;
+    if (behind.length > 0 && !is_time_up) {
+      report(`Waiting for ${formatCount(behind.length, 'relay')}`);
+      continue;
+    }
+    // The workflows begin to finish as soon as the hold ends.
+    const path = `/v1/backup/workflows?limit=${RESTORED_WORKFLOWS_MAX}`;
+    const { count: workflow_count, workflows } = await api.request<RestoredWorkflows>('GET', path);
+    if (dryRun || (behind.length > 0 && !force)) return { status: 'held', relays, workflow_count, workflows };
+    try {
+      await api.request('POST', '/v1/backup/resume', {
+        body: { incarnation, force: force && is_time_up },
+        repeatable: true,
+      });
+      return { status: 'resumed', relays, workflow_count, workflows };
+    } catch (error) {
+      // A further relay has reported, or a new master waits for the next reports.
+      if (is_time_up || !(error instanceof PhxQueueError && error.code === 'conflict')) throw error;
+    }
+  }
+}
+
+function printOutcome({ status, relays, workflow_count, workflows }: Outcome, { dryRun }: ResumeHoldOptions): void {
+  if (status === 'not_held') {
+    print('The cluster is not held, so nothing has changed. To undo --paused, pass the paused.json of the restore.');
+    return;
+  }
+  if (relays.length === 0) print('The cluster knows no relay.');
+  for (const relay of relays) printRelay(relay);
+  if (workflow_count > 0) {
+    print(`\n${formatCount(workflow_count, 'workflow')} may have run steps that the restored cluster does not know:`);
+    const printed = workflows.slice(0, PRINTED_WORKFLOWS_MAX);
+    printTable(
+      ['QUEUE', 'GROUP', 'MESSAGE'],
+      printed.map(({ queue, group, id }) => [queue, group, id]),
+      3,
+    );
+    const left_out = workflow_count - printed.length;
+    if (left_out > 0) print(`${left_out} more are not shown. --json lists up to ${RESTORED_WORKFLOWS_MAX}.`);
+    print('An abort of the lost time is repeated only if it came from an outbox.\n');
+  }
+  if (status === 'resumed') print('Resumed the cluster.');
+  else if (dryRun) print('This was a dry run: the cluster is still held.');
+}
+
+function printRelay({ id, name, state, last_seen_at, problems }: Relay): void {
+  const predicates: Record<Relay['state'], string> = {
+    caught_up: 'has caught up',
+    sending: 'is still sending',
+    blocked: 'is blocked',
+    missing: `is missing: it was last seen at ${last_seen_at}`,
+  };
+  print(printable(`Relay "${name}" (outbox ${id}) ${predicates[state]}.`));
+  for (const { queue, code, detail } of problems)
+    print(printable(`  ${queue === undefined ? '' : `queue "${queue}": `}${detail} (${code})`));
+}

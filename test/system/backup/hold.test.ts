@@ -1,0 +1,166 @@
+/** The restore hold through the HTTP API, with nodes in this process. */
+import { join } from 'node:path';
+import test, { type ExecutionContext } from 'ava';
+import { saveBackup } from '../../../src/ts/backup/file.js';
+import { assert } from '../../../src/ts/errors.js';
+import type { Relays } from '../../../src/ts/gateway/api/relay_routes.js';
+import type { ClusterJson } from '../../../src/ts/gateway/cluster/schemas.js';
+import { restoreBackup } from '../../../src/ts/restore/from_backup.js';
+import { recover } from '../../../src/ts/restore/recover.js';
+import { newClusterId, serveTarget, type Target } from '../../../src/ts/restore/target.js';
+import { startNode } from '../../../src/ts/serve/node.js';
+import { open } from '../../sdk/client/fixture.js';
+import { cli } from '../../serve/stores_fixture.js';
+import { scratchFolder } from '../../support/folders.js';
+import { like } from '../../support/like.js';
+import { until } from '../../support/waiting.js';
+
+function targetIn(t: ExecutionContext, hold?: boolean): Target {
+  const data = join(scratchFolder(t), 'data');
+  return { ...serveTarget({ data, cluster_id: newClusterId(), peers: [], self: null }), hold };
+}
+
+async function start(t: ExecutionContext, data = join(scratchFolder(t), 'data')) {
+  const node = await startNode({ data, listen: '127.0.0.1:0' });
+  t.teardown(() => node.close());
+  await node.whenReady();
+  const { url } = node;
+  async function request<Body>(method: string, path: string, json?: object): Promise<{ status: number; body: Body }> {
+    const content = json && { body: JSON.stringify(json), headers: { 'content-type': 'application/json' } };
+    const reply = await fetch(url + path, { method, ...content });
+    return { status: reply.status, body: JSON.parse((await reply.text()) || 'null') };
+  }
+  return {
+    url,
+    data,
+    request,
+    close: () => node.close(),
+    client: await open(t, url),
+    relays: async () => (await request<Relays>('GET', '/v1/relays')).body,
+    report: (id: string, report: object) =>
+      request<Omit<Relays, 'relays'>>('PUT', `/v1/relays/${id}`, { name: `${id} on db1`, ...report }),
+    resume: (...flags: string[]) => cli({ url }, 'backup', 'resume', ...flags).ended(),
+    async backUp(): Promise<string> {
+      const file = join(scratchFolder(t), 'backup');
+      const { ok, body } = await fetch(`${url}/v1/backup`, { method: 'POST' });
+      assert(ok && body !== null, 'the node sends a backup');
+      await saveBackup(file, body);
+      return file;
+    },
+  };
+}
+
+async function restore(t: ExecutionContext, file: string, hold?: boolean) {
+  const target = targetIn(t, hold);
+  const { held } = await restoreBackup(file, target);
+  return { held, ...(await start(t, target.data_dir)) };
+}
+
+test.serial('a held cluster takes sends and says so, and its waiting workers run after the resume', async (t) => {
+  const old = await start(t);
+  await (await old.client.createQueue('orders', { partitions: 2 })).send('old');
+  const { client, request, url, relays, resume, held } = await restore(t, await old.backUp(), true);
+  t.true(held);
+  const bodies: unknown[] = [];
+  for (const queue of [client.queue('orders'), await client.createQueue('created')]) {
+    const worker = queue.work(({ body }) => void bodies.push(body));
+    t.teardown(() => worker.close());
+    const { id } = await queue.send(queue.name);
+    t.deepEqual(await queue.receive({ waitMs: 100 }), []);
+    like(t, (await queue.get(id)).groups, [{ state: 'ready', waitingFor: 'pause', attempts: 0 }]);
+  }
+  const { health, stores } = (await request<ClusterJson>('GET', '/v1/cluster')).body;
+  like(t, { health, stores }, { health: { status: 'degraded' }, stores: [{ held: true }] });
+  t.regex(health.reason, /held after a restore.*phxqueue backup resume/);
+  t.regex(await (await fetch(`${url}/metrics`)).text(), /^phxqueue_store_restore_hold\S* 1$/m);
+  t.is((await fetch(`${url}/readyz`)).status, 200);
+  const adding = await request<{ detail: string }>('POST', '/v1/cluster/stores', { addresses: ['127.0.0.1:1'] });
+  t.regex(adding.body.detail, /held after a restore/);
+  t.deepEqual(bodies, []);
+
+  t.regex((await resume()).stdout, /Resumed the cluster/);
+  await until('the workers have all messages', () => bodies.length === 3);
+  t.deepEqual(bodies.toSorted(), ['created', 'old', 'orders']);
+  t.false((await relays()).held);
+  t.regex(await (await fetch(`${url}/metrics`)).text(), /^phxqueue_store_restore_hold\S* 0$/m);
+  const again = await resume();
+  t.is(again.status, 0);
+  t.regex(again.stdout, /not held, so nothing has changed/);
+});
+
+test.serial('the hold outlasts a restart, a backup and a recovery, and a late resume ends no later hold', async (t) => {
+  const old = await start(t);
+  await (await old.client.createQueue('orders')).send('old');
+  const first = await restore(t, await old.backUp(), true);
+  const { incarnation } = await first.relays();
+  await first.close();
+  const restarted = await start(t, first.data);
+  like(t, await restarted.relays(), { incarnation, held: true });
+
+  const second = await restore(t, await restarted.backUp());
+  t.true(second.held);
+  t.is((await second.request('POST', '/v1/backup/resume', { incarnation, force: true })).status, 409);
+  t.deepEqual(await second.client.queue('orders').receive({ waitMs: 0 }), []);
+  const current = { incarnation: (await second.relays()).incarnation };
+  t.deepEqual((await second.request('POST', '/v1/backup/resume', current)).body, { resumed: true });
+  t.deepEqual((await second.request('POST', '/v1/backup/resume', current)).body, { resumed: false });
+  t.falsy((await restore(t, await second.backUp())).held);
+
+  await second.close();
+  const target = targetIn(t, true);
+  t.true((await recover({ folders: [second.data], target })).held);
+  const recovered = await start(t, target.data_dir);
+  t.is((await recovered.request('POST', '/v1/backup/resume', current)).status, 409);
+  t.deepEqual(await recovered.client.queue('orders').receive({ waitMs: 0 }), []);
+});
+
+test.serial(
+  'a resume names the relays that have not caught up, and lists the workflows that may have run',
+  async (t) => {
+    const old = await start(t);
+    const orders = await old.client.createQueue('orders');
+    const { id } = await orders.send('order');
+    const worker = orders.work(({ step }) => step.waitFor('packed'));
+    await until('the workflow waits', async () => (await orders.get(id)).groups[0]?.waitingFor === 'signal');
+    await worker.close();
+    const earlier = (await old.report('shop', { state: 'sending' })).body;
+    t.false(earlier.held);
+    await old.report('retired', { state: 'sending' });
+    const file = await old.backUp();
+
+    const { report, resume, relays, request } = await restore(t, file, true);
+    const { incarnation, held } = (await report('shop', { state: 'caught_up', incarnation: earlier.incarnation })).body;
+    t.true(held);
+    await report('new', {
+      state: 'blocked',
+      problems: [{ queue: 'mail', code: 'queue_not_found', detail: 'it is gone' }],
+    });
+    const refused = await resume('--wait', '200ms');
+    t.is(refused.status, 1);
+    t.regex(refused.stdout, /"shop on db1".* is still sending/);
+    t.regex(refused.stdout, /"retired on db1".* is missing/);
+    t.regex(refused.stdout, /"new on db1".* is blocked.\n {2}queue "mail": it is gone \(queue_not_found\)/);
+    t.true(refused.stdout.includes(id));
+    t.is((await request('POST', '/v1/backup/resume', { incarnation })).status, 409);
+
+    t.is((await request('DELETE', '/v1/relays/retired')).status, 204);
+    await report('new', { state: 'caught_up', incarnation });
+    like(t, JSON.parse((await resume('--dry-run', '--force', '--json')).stdout), { status: 'held', workflow_count: 1 });
+    t.true((await relays()).held);
+    const resuming = resume('--json');
+    await report('shop', { state: 'caught_up', incarnation });
+    like(t, JSON.parse((await resuming).stdout), {
+      status: 'resumed',
+      relays: [{ state: 'caught_up' }, { state: 'caught_up' }],
+      workflow_count: 1,
+      workflows: [{ queue: 'orders', group: 'default', id }],
+    });
+
+    const other = await restore(t, file, true);
+    t.not((await other.relays()).incarnation, incarnation);
+    const forced = await other.resume('--wait', '0s', '--force');
+    t.is(forced.status, 0);
+    t.regex(forced.stdout, /is missing.*Resumed the cluster/s);
+    t.false((await other.relays()).held);
+  },
+);
