@@ -1,6 +1,6 @@
 /** The SQL function `phxqueue.claim`, and the deletion of its old rows. docs/internals/outbox.md explains both. */
 import { KEEP_MS_MAX } from './database.js';
-import { BY_INDEX, CHUNK_ROWS_MAX, leaseFunction } from './relay_functions.js';
+import { BY_INDEX, CHUNK_ROWS_MAX } from './relay_functions.js';
 
 /** How long the inbox remembers a message by default: 14 days. */
 export const INBOX_KEEP_MS = 14 * 24 * 3_600_000;
@@ -89,9 +89,7 @@ begin
   perform phxqueue.clean_inbox(${CLAIM_DELETES_MAX}, least(keep_ms, ${CLEANUP_MS}));
   return true;
 end $$;
-${leaseFunction(`
-  -- Claims above read committed delete no rows, so the active relay does it for them.
-  if found then perform phxqueue.clean_inbox(${CHUNK_ROWS_MAX}, ${CLEANUP_MS}); end if;`)}
+
 -- The functions run with the rights of the caller.
 grant execute on function phxqueue.claim, phxqueue.clean_inbox to public;
 grant select, update on sequence phxqueue.inbox_cleaned_at to public;

@@ -1,13 +1,20 @@
 /** Creates and migrates the schema `phxqueue`. docs/internals/outbox.md explains the migrations. */
+import { BATCH_FUNCTIONS, VERDICT_FUNCTION } from './batch_functions.js';
 import { CLAIM_FUNCTIONS } from './claim_functions.js';
 import { codeOf } from './connections.js';
+import { CONTROL_FUNCTIONS, JSON_FUNCTIONS } from './control_functions.js';
 import { checkQueryable, type Queryable, runQuery, selectRows } from './database.js';
 import { CLUSTER_COLUMNS, FOLLOW_UP_FUNCTIONS, FOLLOW_UP_TABLE } from './follow_up_functions.js';
-import { ENCODING_FUNCTIONS, LOCK_CLASS, NEXT_BATCH_FUNCTION, RELAY_FUNCTIONS } from './relay_functions.js';
+import { LEASE_FUNCTIONS, UNSTATED_VERSION } from './lease_functions.js';
+import { ABORT_LOOKUP_FUNCTIONS, NUMBERING_FUNCTIONS } from './numbering_functions.js';
+import { ENCODING_FUNCTION, LOCK_CLASS, RELAY_FUNCTIONS, ROW_FUNCTIONS } from './relay_functions.js';
+import { RESTORE_FUNCTIONS } from './restore_functions.js';
 import {
+  CONTROL_TABLES,
   INSERT_FUNCTIONS,
   JOB_FUNCTIONS,
   MESSAGE_IDS,
+  RELAY_TABLES_OF_5,
   RETRY_FUNCTION,
   SEND_FUNCTIONS,
   STATUS_VIEW,
@@ -89,8 +96,8 @@ create table phxqueue.clusters (
 exception when duplicate_table then return;
 end;
 ${lockTables('phxqueue.follow_ups, phxqueue.failed, phxqueue.message_ids')}
-${CLUSTER_COLUMNS}${FOLLOW_UP_FUNCTIONS}${ENCODING_FUNCTIONS}${RETRY_FUNCTION}${WAKE_FUNCTION}${INSERT_FUNCTIONS}
-${NEXT_BATCH_FUNCTION}${copyGrants('follow_ups', 'clusters')}
+${CLUSTER_COLUMNS}${FOLLOW_UP_FUNCTIONS}${ENCODING_FUNCTION}${WAKE_FUNCTION}${INSERT_FUNCTIONS}
+${copyGrants('follow_ups', 'clusters')}
 delete from phxqueue.version;
 `;
 
@@ -102,9 +109,45 @@ exception when duplicate_table then return;
 end;
 ${CLAIM_FUNCTIONS}`;
 
+const FUNCTIONS_OF_5 = [
+  JSON_FUNCTIONS,
+  CONTROL_FUNCTIONS,
+  LEASE_FUNCTIONS,
+  ROW_FUNCTIONS,
+  RETRY_FUNCTION,
+  VERDICT_FUNCTION,
+  ABORT_LOOKUP_FUNCTIONS,
+  NUMBERING_FUNCTIONS,
+  BATCH_FUNCTIONS,
+  RESTORE_FUNCTIONS,
+].join('');
+
+/** The functions that version 5 adds. They have their caller's rights, and the older functions call them. */
+const NEW_FUNCTIONS_OF_5 = (FUNCTIONS_OF_5.match(/(?<=^create function )phxqueue\.\w+/gm) ?? []).map((name) =>
+  name === 'phxqueue.hold_lease' ? `${name}(uuid, integer)` : name,
+);
+
+/** The new table stops a second installer. The functions of older relays get new bodies, which know the controls. */
+const MIGRATION_TO_5 = `
+begin
+create table phxqueue.identity (
+  is_single boolean primary key default true check (is_single),
+  id uuid not null default gen_random_uuid()
+);
+exception when duplicate_table then return;
+end;
+${lockTables('phxqueue.outbox, phxqueue.relay, phxqueue.sources, phxqueue.sent, phxqueue.failed')}
+alter table phxqueue.relay add column version integer not null default ${UNSTATED_VERSION};
+${CONTROL_TABLES}${FUNCTIONS_OF_5}
+grant execute on function ${NEW_FUNCTIONS_OF_5.join(', ')},
+  phxqueue.queues_with_rows, phxqueue.fail_unreadable to public;
+${RELAY_TABLES_OF_5.map((table) => copyGrants('sent', table)).join('')}`;
+
 /** The names of the tables, views, sequences, functions and types that the installation creates. */
 const OBJECT_NAMES = new Set(
-  `${VERSION_1}${MIGRATION_TO_2}${MIGRATION_TO_3}${MIGRATION_TO_4}`.match(/(?<=^create [a-z ]+ phxqueue\.)\w+/gm),
+  [VERSION_1, MIGRATION_TO_2, MIGRATION_TO_3, MIGRATION_TO_4, MIGRATION_TO_5]
+    .join('')
+    .match(/(?<=^create [a-z ]+ phxqueue\.)\w+/gm),
 ).add('version');
 const IS_OURS = `= any('{${[...OBJECT_NAMES].join()}}')`;
 
@@ -157,7 +200,10 @@ if to_regclass('phxqueue.clusters') is null then
 ${MIGRATION_TO_3}
 end if;
 if to_regclass('phxqueue.inbox_cleaned_at') is null then
-${MIGRATION_TO_4}${GIVE_TO_OWNER}
+${MIGRATION_TO_4}
+end if;
+if to_regclass('phxqueue.identity') is null then
+${MIGRATION_TO_5}${GIVE_TO_OWNER}
 end if;
 end $install$`;
 
@@ -169,8 +215,8 @@ export async function install(database: Queryable): Promise<void> {
     where nspname = 'phxqueue' and relkind in ('r', 'p', 'S') and relname ${IS_OURS}`;
   const tables = await selectRows<{ name: string; owner: string; is_owner: boolean }>(database, select);
   if (!tables.some(({ name }) => name === 'version')) return void (await runQuery(database, INSTALL_SQL));
-  // The last migration has added this sequence.
-  if (tables.some(({ name }) => name === 'inbox_cleaned_at')) return;
+  // The last migration has added this table.
+  if (tables.some(({ name }) => name === 'identity')) return;
   const foreign = tables.find(({ is_owner }) => !is_owner);
   if (foreign !== undefined) {
     const remedy = `run outbox.install or outbox.installSql as its owner "${foreign.owner}"`;

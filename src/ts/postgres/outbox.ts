@@ -2,22 +2,21 @@
 
 import { NameCheck } from '../common/options/option_check.js';
 import { OUTBOX_ID_HEADER } from '../common/queue_api/message_fields.js';
-import { describeValue } from '../common/text/describe.js';
 import { BodyFormat } from '../sdk/body.js';
 import type { Client } from '../sdk/client.js';
-import { argumentError } from '../sdk/errors.js';
 import { newId } from '../sdk/ids.js';
 import { queueOf, type SendTarget } from '../sdk/kind.js';
 import { optionsObject } from '../sdk/options.js';
 import { Queue } from '../sdk/queue.js';
 import { copyOptions, MESSAGE_NAMES, type MessageOptions, type Outgoing } from '../sdk/sending/outgoing.js';
 import { sendOne } from '../sdk/sending/send_calls.js';
+import type { AbortOptions } from '../sdk/status.js';
 import { toRowText } from './batch.js';
+import { abort, type OutboxSelector, type OutboxSignalOptions, queueNameOf, signal } from './controls.js';
 import type { Queryable } from './database.js';
 import { INSTALL_SQL, install } from './install.js';
 import { attach, messageId } from './message_ids.js';
 import { OutboxRelay, type Relay, type RelayOptions } from './relay.js';
-import { checkQueueName } from './schema.js';
 import { type FailedOptions, type FailedRow, failed, type OutboxStatus, retry, status } from './status.js';
 import { adaptForSend, type Transaction } from './transactions.js';
 
@@ -48,6 +47,29 @@ export interface Outbox {
     options?: MessageOptions,
   ): Promise<{ readonly outboxId: string }>;
   /**
+   * Like `Queue.abort`, but commits with the transaction that is open on `tx`, and is repeated after a restore. If the
+   * message is still in the outbox, it is never delivered. It rejects with `upgrade_required` while the active relay is
+   * too old to send aborts.
+   */
+  abort<Input, Body>(
+    tx: Transaction,
+    queue: string | SendTarget<Input, Body>,
+    selector: OutboxSelector,
+    options?: AbortOptions,
+  ): Promise<void>;
+  /**
+   * Like `Queue.signal`, but commits with the transaction that is open on `tx`, and is repeated after a restore. It
+   * rejects with `upgrade_required` while the active relay is too old to send signals.
+   */
+  signal<Input, Body>(
+    tx: Transaction,
+    queue: string | SendTarget<Input, Body>,
+    selector: OutboxSelector,
+    name: string,
+    value?: unknown,
+    options?: OutboxSignalOptions,
+  ): Promise<void>;
+  /**
    * Resolves to the id by which `Queue.get`, `result` and `cancel` know the message of an `outboxId`. It is undefined
    * before the relay has sent the row, after the relay's `keepMs`, and if the relay has missed the cluster's reply.
    */
@@ -74,6 +96,8 @@ export const outbox: Outbox = {
   install,
   installSql: INSTALL_SQL,
   send,
+  abort,
+  signal,
   messageId,
   attach,
   relay: (options) => new OutboxRelay(options),
@@ -89,13 +113,8 @@ async function send<Input, Body>(
   options: MessageOptions = {},
 ): Promise<{ outboxId: string }> {
   const database = adaptForSend(tx);
+  const queue = queueNameOf('outbox.send', given_target);
   const target = typeof given_target === 'string' ? given_target : queueOf(given_target);
-  const is_object = target instanceof Queue;
-  const queue = is_object ? target.name : target;
-  if (typeof queue === 'object') {
-    throw argumentError(`outbox.send needs a name, or a queue of the same release, not ${describeValue(queue)}`);
-  }
-  checkQueueName(queue);
   const outboxId = newId();
   const insert = async ({ json }: Outgoing) => {
     const values = [queue, toRowText(json)];
@@ -104,7 +123,7 @@ async function send<Input, Body>(
   };
   const add = (ready: Outgoing[] | Promise<Outgoing[]>) =>
     ready instanceof Promise ? ready.then((each) => each.map(insert)) : ready.map(insert);
-  const encode = is_object ? Queue.encoderOf(target) : (value: Input) => JSON_FORMAT.encode(value);
+  const encode = target instanceof Queue ? Queue.encoderOf(target) : (value: Input) => JSON_FORMAT.encode(value);
   const given = optionsObject('outbox.send', options);
   SEND_NAMES.check(given);
   const copy = copyOptions(given);

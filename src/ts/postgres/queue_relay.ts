@@ -1,15 +1,28 @@
 /** Sends the outbox rows of one queue, one batch at a time. */
 import { BATCH_MESSAGES_MAX } from '../common/queue_api/api_limits.js';
+import { levelOf } from '../common/queue_api/feature_levels.js';
 import { isFull, PhxQueueError } from '../sdk/errors.js';
 import type { Session } from '../sdk/session.js';
 import { pathOf } from '../sdk/wire.js';
-import { isAboutRows, type NumberedBatch, postBatch } from './batch.js';
+import {
+  type BatchOutcome,
+  isAboutRows,
+  type NumberedBatch,
+  type NumberedControls,
+  postBatch,
+  postControls,
+} from './batch.js';
 import { commitAndRead, isEncodingError, mayInsert, type Queryable, selectRows, toAscii } from './database.js';
 import { deleteOldIds, recordIds } from './message_ids.js';
 import { CHUNK_ROWS_MAX } from './relay_functions.js';
 
 /** With these codes the cluster refuses all rows of a queue, until an operator creates the queue or grants a right. */
 export const QUEUE_REFUSALS: readonly string[] = ['queue_not_found', 'forbidden', 'defined_in_files'];
+
+/** Whether an error makes the rows of a queue wait until an operator changes the cluster, whichever relay is active. */
+export function needsOperator(error: unknown): boolean {
+  return error instanceof PhxQueueError && (error.code === 'upgrade_required' || error.code === 'stable_keys_off');
+}
 
 /** What the relays of all queues share. */
 export interface RelayContext {
@@ -19,6 +32,8 @@ export interface RelayContext {
   readonly session: Session;
   readonly keep_ms: number;
   readonly signal: AbortSignal;
+  /** The outbox's own id. Without one, the schema is outdated or the role lacks rights, and only sends are relayed. */
+  readonly outboxId?: () => string | undefined;
   /** Reports rows that were set aside or lost. `line` is the phrase for the log. */
   readonly report: (error: PhxQueueError, queue: string, line: string) => void;
 }
@@ -38,11 +53,26 @@ interface Marks {
   readonly highest_sequence: number;
 }
 
-/** The result of `phxqueue.next_batch`. */
-interface Batch extends NumberedBatch {
+/** The cluster's list of a queue's sources. An older node has only `sources`. */
+interface Listing {
+  readonly sources: readonly Marks[];
+  readonly queue_id?: string | undefined;
+  readonly incarnation?: string | undefined;
+  readonly has_controls?: boolean | undefined;
+}
+
+/** A result of `phxqueue.next_rows` or `phxqueue.next_batch`. */
+type Batch = (NumberedBatch | NumberedControls) & {
   readonly source: number;
   /** Null unless the call has numbered new rows. */
   readonly numbered_through: number | null;
+  /** Whether further rows have numbers. An older schema does not say. */
+  readonly has_more?: boolean;
+};
+
+/** The result of `phxqueue.next_rows` if the cluster cannot take the controls, or any row of the queue, yet. */
+interface Waiting {
+  readonly waits: 'controls' | 'queue';
 }
 
 /** Ends the step of a relay that another one has replaced. */
@@ -55,7 +85,14 @@ export class QueueRelay {
   needs_check = true;
   /** Whether the latest step has found that the API key lacks the right to send. */
   is_forbidden = false;
+  /** Why rows of this queue are not being sent, as of the latest step. */
+  problem: PhxQueueError | undefined;
+  /** The number of checks that have begun, and the number of the latest one that has succeeded. */
+  begun_checks = 0;
+  last_good_check = 0;
   readonly #context: RelayContext;
+  /** What the latest check has learnt. It is undefined if the relay uses only the functions of an older schema. */
+  #setup: { readonly outbox_id: string; readonly cluster: Omit<Listing, 'sources'> } | undefined;
   /** The source that may get further numbers. Without one, the next batch starts a new source. */
   #current: Pick<Source, 'id' | 'numbered_through'> | undefined;
   #has_old_rows = false;
@@ -81,26 +118,32 @@ export class QueueRelay {
 
   async #step(): Promise<boolean> {
     try {
-      if (this.needs_check) await this.#check();
+      if (this.needs_check && !(await this.#check())) return true;
       if (this.#has_old_rows) await this.#deleteOldRows(true);
       return (await this.#sendBatch()) || this.#has_old_rows;
     } catch (error) {
       this.needs_check = true;
+      if (error instanceof PhxQueueError) this.problem = error;
       if (error instanceof PhxQueueError && QUEUE_REFUSALS.includes(error.code)) return this.#setQueueAside(error);
       if (isEncodingError(error) && (await this.#setUnreadableAside())) return true;
       throw error;
     }
   }
 
-  /** Finds out whether the cluster or the database has been restored from a backup. */
-  async #check(): Promise<void> {
+  /** Finds out whether the cluster or the database has been restored, or the queue deleted. Resolves to whether it is done. */
+  async #check(): Promise<boolean> {
     const { database, session, signal } = this.#context;
     this.needs_check = false;
+    this.begun_checks += 1;
     this.#records_ids ||= await mayInsert(database, 'message_ids');
     // The database is read first, so that a mark of the cluster can be lower only if the cluster has gone back.
     const select = 'select * from phxqueue.sources where queue = $1 order by number';
     const sources = await selectRows<Source>(database, select, [this.name]);
-    const reply = await session.request<{ sources: Marks[] }>('GET', pathOf(this.name, 'sources'), { signal });
+    const reply = await session.request<Listing>('GET', pathOf(this.name, 'sources'), { signal });
+    if (!(await this.#matchSources(reply))) {
+      this.needs_check = true;
+      return false;
+    }
     const marks = new Map(reply.sources.map((each) => [each.id, each]));
     for (const source of sources) {
       const stored_through = marks.get(source.id)?.stored_through ?? 0;
@@ -111,6 +154,29 @@ export class QueueRelay {
     this.#current = is_reusable ? newest : undefined;
     await this.#retryRefused();
     this.#has_old_rows = true;
+    this.last_good_check = this.begun_checks;
+    return true;
+  }
+
+  /** Resolves to false if it has moved rows of a deleted queue, after which the check must begin again. */
+  async #matchSources({ sources, queue_id, incarnation, has_controls }: Listing): Promise<boolean> {
+    const { id, outboxId, report } = this.#context;
+    const outbox_id = outboxId?.();
+    this.#setup = outbox_id === undefined ? undefined : { outbox_id, cluster: { queue_id, incarnation, has_controls } };
+    if (outbox_id === undefined) return true;
+    const listing = toAscii(
+      JSON.stringify({ queue_id, incarnation, sources: sources.map((each) => ({ id: each.id })) }),
+    );
+    const { state, error } = await this.#call<{ state: string; error?: string }>(
+      'match_sources',
+      id,
+      this.name,
+      listing,
+    );
+    if (state === 'lease_lost') throw new LeaseLost();
+    if (error)
+      report(new PhxQueueError('queue_deleted', error), this.name, 'outbox rows of a deleted queue are set aside');
+    return state === 'ready';
   }
 
   /** All rows return before any is numbered, which keeps their order. */
@@ -131,24 +197,27 @@ export class QueueRelay {
 
   /** Resolves to whether another batch should follow at once. */
   async #sendBatch(): Promise<boolean> {
-    const known = [this.#current?.id, this.#current?.numbered_through];
-    const batch = await this.#call<Batch | null>('next_batch', this.#context.id, this.name, ...known, this.#rows_max);
-    if (batch === null) return false;
-    const { id, source, previous, first, numbered_through, messages } = batch;
+    const batch = await this.#nextBatch();
+    if (batch === null || 'waits' in batch) {
+      this.problem = batch === null ? undefined : waitingError(this.name, batch);
+      return false;
+    }
+    const { id, source, first, numbered_through } = batch;
     if (numbered_through !== null) this.#current = { id, numbered_through };
-    const { ids, error } = await postBatch(this.#context.session, this.name, batch, this.#context.signal);
-    // If some partitions have stored their parts, the repetition of the batch does not return those ids again.
-    if (this.#records_ids) await recordIds(this.#context.database, this.name, messages, ids);
+    const count = ('controls' in batch ? batch.controls : batch.messages).length;
+    const outcome = await this.#post(batch);
+    await this.#record(batch, count, outcome);
+    const { error } = outcome;
     if (error === undefined) {
-      await this.#call('confirm', source, previous, first + messages.length - 1);
-      const is_full = messages.length === this.#rows_max;
+      this.problem = undefined;
+      const is_full = count === this.#rows_max;
       this.#rows_max = Math.min(2 * this.#rows_max, BATCH_MESSAGES_MAX);
       // A notification or a poll finds new rows, but not those that were numbered earlier.
-      return is_full || numbered_through === null;
+      return is_full || numbered_through === null || batch.has_more === true || 'controls' in batch;
     }
-    if (messages.length > 1 && (isAboutRows(error) || isFull(error))) {
+    if (count > 1 && (isAboutRows(error) || isFull(error))) {
       // Halving finds the row at fault, or the part for which the queue has room.
-      this.#rows_max = Math.ceil(messages.length / 2);
+      this.#rows_max = Math.ceil(count / 2);
     } else if (isAboutRows(error)) {
       await this.#callAsHolder('fail_row', source, first, error.code, toAscii(error.message));
       this.#context.report(error, this.name, 'outbox row is set aside');
@@ -156,6 +225,36 @@ export class QueueRelay {
       throw error;
     }
     return true;
+  }
+
+  #nextBatch(): Promise<Batch | Waiting | null> {
+    const values = [this.#context.id, this.name, this.#current?.id, this.#current?.numbered_through, this.#rows_max];
+    if (this.#setup === undefined) return this.#call('next_batch', ...values);
+    return this.#call('next_rows', ...values, JSON.stringify(this.#setup.cluster));
+  }
+
+  #post(batch: Batch): Promise<BatchOutcome> {
+    const { session, signal } = this.#context;
+    const outbox = this.#setup?.cluster.has_controls ? this.#setup.outbox_id : undefined;
+    if ('controls' in batch) return postControls(session, this.name, batch, signal, outbox);
+    return postBatch(session, this.name, batch, signal, outbox);
+  }
+
+  /** Stores the ids and verdicts of a reply, also if only some partitions have stored their parts. */
+  async #record(batch: Batch, count: number, { ids, verdicts, error }: BatchOutcome): Promise<void> {
+    const { id, database, report } = this.#context;
+    const { source, previous, first } = batch;
+    if (this.#records_ids && 'messages' in batch) await recordIds(database, this.name, batch.messages, ids);
+    if (!this.#setup?.cluster.has_controls) {
+      if (error === undefined) await this.#call('confirm', source, previous, first + count - 1);
+    } else if (verdicts.length > 0) {
+      const values = [id, source, previous, first, toAscii(JSON.stringify(verdicts)), error === undefined];
+      for (const problem of await this.#call<{ code: string; error: string }[]>('record_results', ...values)) {
+        const line =
+          problem.code === 'signal_late' ? 'signal came too late after a restore' : 'outbox row is set aside';
+        report(new PhxQueueError(problem.code, problem.error), this.name, line);
+      }
+    }
   }
 
   async #setQueueAside(error: PhxQueueError): Promise<boolean> {
@@ -181,6 +280,9 @@ export class QueueRelay {
     if (this.#records_ids && (await deleteOldIds(database, this.name, keep_ms))) this.#has_old_rows = true;
     const select = 'select phxqueue.delete_sources($1, $2) as id';
     const deleted = await selectRows<{ id: string }>(database, select, [this.name, has_queue]);
+    if (this.#context.outboxId?.() !== undefined && (await this.#call<boolean>('delete_verdicts', this.name))) {
+      this.#has_old_rows = true;
+    }
     if (!has_queue) return;
     for (const { id } of deleted) await this.#forget(id);
   }
@@ -212,6 +314,12 @@ export class QueueRelay {
     if (row === undefined) throw new LeaseLost();
     return row.result;
   }
+}
+
+function waitingError(queue: string, { waits }: Waiting): PhxQueueError {
+  const rows = waits === 'queue' ? 'all rows' : 'aborts and signals, and the messages that depend on them,';
+  const remedy = `upgrade all nodes, and raise the feature level to ${levelOf('source_controls')}`;
+  return new PhxQueueError('upgrade_required', `${rows} wait in the outbox of queue "${queue}": ${remedy}`);
 }
 
 function selectCall(name: string, values: readonly unknown[]): string {

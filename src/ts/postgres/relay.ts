@@ -14,9 +14,10 @@ import { ignoreError } from './connections.js';
 import { checkPool, KEEP_MS_MAX, selectRows } from './database.js';
 import { LeftFollowUps } from './left_follow_ups.js';
 import { attach } from './message_ids.js';
-import { QUEUE_REFUSALS, QueueRelay, type RelayContext } from './queue_relay.js';
+import { needsOperator, QUEUE_REFUSALS, QueueRelay, type RelayContext } from './queue_relay.js';
 import { RelayConnection } from './relay_connection.js';
-import { RELAY_LEASE_MS } from './relay_functions.js';
+import { RELAY_LEASE_MS, SCHEMA_VERSION } from './relay_functions.js';
+import { type OutboxIdentity, RelayReports } from './relay_reports.js';
 import { isQueueName } from './schema.js';
 
 const RENEW_MS = RELAY_LEASE_MS / 5;
@@ -104,6 +105,9 @@ export class OutboxRelay implements Relay {
   #check_at_ms = 0;
   /** The queues whose latest step has failed in a way that another relay's might not. */
   #failing = new WeakSet<QueueRelay>();
+  /** Undefined while the schema is outdated, or the role lacks the rights on its newer tables. */
+  #identity: OutboxIdentity | undefined;
+  #has_warned_of_rights = false;
   #closing: Promise<void> | undefined;
 
   constructor(given: RelayOptions) {
@@ -134,11 +138,18 @@ export class OutboxRelay implements Relay {
       session,
       keep_ms: keepMs,
       signal: this.#stop.signal,
+      outboxId: () => this.#identity?.id,
       report: (error, queue, line) => this.#report(error, queue, line),
     };
     this.#follow_ups = new LeftFollowUps(this.#context);
     session.workers.add(this);
+    const reports = new RelayReports(this.#context, {
+      identity: () => (this.active ? this.#identity : undefined),
+      queues: () => this.#queues,
+      checkQueues: () => this.#checkQueuesNow(),
+    });
     void this.#holdLease();
+    void reports.run();
   }
 
   close(): Promise<void> {
@@ -169,23 +180,45 @@ export class OutboxRelay implements Relay {
     // `pool.end` waits for the relay's connection.
     while (!signal.aborted && !this.#options.pool.ending) {
       try {
-        // A relay that cannot send lets its lease expire, but keeps trying until another one takes it.
-        const select =
-          this.active && this.#cannotSend()
-            ? 'select holder = $1 as is_held from phxqueue.relay'
-            : 'select phxqueue.hold_lease($1) as is_held';
-        const [row] = await selectRows<{ is_held: boolean }>(this.#connection, select, [this.#context.id]);
+        if (this.#identity === undefined) await this.#identify();
+        const [row] = await selectRows<{ is_held: boolean }>(this.#connection, this.#leaseQuery(), [this.#context.id]);
         this.#setActive(row?.is_held === true && !signal.aborted);
         if (this.active && now() >= this.#check_at_ms) await this.#checkQueues();
         // The active relay may be Django's or an older one, which sends no follow-ups.
         if (!signal.aborted) void this.#follow_ups.sweep();
       } catch (error) {
         this.#setActive(false);
+        // The database may come back from a backup, with an older schema.
+        this.#identity = undefined;
         this.#reportOutage(error, undefined);
       }
       await pause(RENEW_MS, signal);
     }
     await this.close();
+  }
+
+  async #identify(): Promise<void> {
+    const has_function = "select where to_regproc('phxqueue.identify') is not null";
+    if ((await selectRows(this.#connection, has_function)).length === 0) return;
+    const [row] = await selectRows<{ found: OutboxIdentity | null }>(
+      this.#connection,
+      'select phxqueue.identify() as found',
+    );
+    this.#identity = row?.found ?? undefined;
+    if (this.#identity !== undefined) {
+      for (const queue of this.#queues.values()) queue.needs_check = true;
+    } else if (!this.#has_warned_of_rights) {
+      this.#has_warned_of_rights = true;
+      this.#context.session.logger.warn(
+        'relay sends no aborts and signals until its role may use all tables of the schema',
+      );
+    }
+  }
+
+  #leaseQuery(): string {
+    // A relay that cannot send lets its lease expire, but keeps trying until another one takes it.
+    if (this.active && this.#cannotSend()) return 'select holder = $1 as is_held from phxqueue.relay';
+    return `select phxqueue.hold_lease(${this.#identity === undefined ? '$1' : `$1, ${SCHEMA_VERSION}`}) as is_held`;
   }
 
   /** If only some queues fail, they would probably fail for any relay. */
@@ -217,6 +250,12 @@ export class OutboxRelay implements Relay {
     this.#startSteps();
   }
 
+  /** A restored cluster waits for the relay, so the queues that have failed during its outage skip their pause. */
+  #checkQueuesNow(): Promise<void> {
+    this.#failures.clear();
+    return this.#checkQueues();
+  }
+
   #onNotification(name: string): void {
     if (!this.active || !isQueueName(name)) return;
     this.#wake(name);
@@ -242,9 +281,12 @@ export class OutboxRelay implements Relay {
     if (this.#is_polling) return false;
     this.#is_polling = true;
     try {
-      const rows = await selectRows<{ name: string }>(this.#connection, 'select phxqueue.waiting_queues() as name');
+      const select = `select phxqueue.${this.#identity === undefined ? 'waiting_queues' : 'queues_with_rows'}() as name`;
+      const rows = await selectRows<{ name: string }>(this.#connection, select);
       const queues = rows.map(({ name }) => this.#wake(name));
-      const has_found = queues.some((queue) => !this.#running.has(queue) && !this.#failures.has(queue));
+      const has_found = queues.some(
+        (queue) => !this.#running.has(queue) && !this.#failures.has(queue) && !needsOperator(queue.problem),
+      );
       this.#startSteps();
       return has_found;
     } catch (error) {
@@ -279,8 +321,9 @@ export class OutboxRelay implements Relay {
       if (await queue.step()) this.#due.add(queue);
       this.#failures.delete(queue);
       is_failing = queue.is_forbidden;
+      if (needsOperator(queue.problem)) this.#reportOutage(queue.problem, queue.name);
     } catch (error) {
-      is_failing = !isFull(error);
+      is_failing = !isFull(error) && !needsOperator(error);
       const backoff = this.#failures.get(queue)?.backoff ?? new Backoff(RETRY_BACKOFF);
       this.#failures.set(queue, { backoff, retry_at_ms: now() + backoff.next() });
       this.#due.add(queue);

@@ -16,7 +16,7 @@ import { LOCK_CLASS } from './relay_functions.js';
 export const WAKE_CHANNEL = 'phxqueue_outbox';
 
 /** A queue's name, as a regular expression for both PostgreSQL and JavaScript. */
-const QUEUE_NAME = `^[A-Za-z0-9_-][A-Za-z0-9_.-]{0,${NAME_LENGTH_MAX - 1}}$`;
+export const QUEUE_NAME: string = `^[A-Za-z0-9_-][A-Za-z0-9_.-]{0,${NAME_LENGTH_MAX - 1}}$`;
 const VALID_NAME = new RegExp(QUEUE_NAME);
 
 /** In all three tables of rows, `message` is an element of `messages` in the HTTP API's send request. */
@@ -115,8 +115,8 @@ const BODY_FORMS = { text: 'body, null', json: 'body::text, null', jsonb: 'body:
 
 const HEADERS_RULE = 'headers must be an object whose values are strings';
 
-/** The cluster counts the bytes of a text in UTF-8, whatever the database's encoding. */
-function utf8Bytes(text: string): string {
+/** The SQL for the bytes of a text. The cluster counts them in UTF-8, whatever the database's encoding. */
+export function utf8Bytes(text: string): string {
   return `octet_length(convert_to(${text}, 'UTF8'))`;
 }
 
@@ -271,9 +271,10 @@ declare
   follow_ups bigint := 0;
 begin
   with taken as (delete from phxqueue.failed f where ctid = any(places) and cluster is null returning f.*)
-  insert into phxqueue.outbox (id, queue, message, created_at)
+  insert into phxqueue.outbox (id, queue, message, created_at, action, target)
   select id, taken.queue, case when starts_with(message::text, '"{') and strpos(message::text, '${OUTBOX_ID_HEADER}') > 0
-    then (message #>> '{}')::json else message end, created_at from taken;
+    then (message #>> '{}')::json else message end, created_at,
+    action, case when action is not null then phxqueue.target_of(message) end from taken;
   get diagnostics messages = row_count;
   -- The role of a relay may lack the rights on the table of follow-ups.
   if messages < cardinality(places) then
@@ -297,6 +298,52 @@ create table phxqueue.message_ids (
   primary key (queue, sent_at, number)
 );
 create index on phxqueue.message_ids using gin (outbox_ids);
+`;
+
+/** The tables of version 5, which only the relay uses. */
+export const RELAY_TABLES_OF_5: readonly string[] = ['identity', 'verdicts', 'aborts', 'aborted_sends'];
+
+/**
+ * The columns and tables for aborts, signals and restores. Controls share the tables of the sends, so the grants on those
+ * cover them. No statement here reads the table `sent`, which may be large. docs/internals/outbox.md explains the columns.
+ */
+export const CONTROL_TABLES: string = `
+alter table phxqueue.outbox add column action text, add column target text, add column blocks text[];
+create index on phxqueue.outbox (queue, target) where action is not null or blocks is not null;
+alter table phxqueue.sent add column action text, add column carried_abort json;
+alter table phxqueue.failed add column action text, add column carried_abort json, add column source integer, add column sequence bigint;
+alter table phxqueue.sources add column queue_id text, add column incarnation text,
+  add column lost_through bigint not null default 0, add column last_abort bigint not null default 0,
+  add column is_set_aside boolean not null default false;
+
+create table phxqueue.verdicts (
+  queue text not null,
+  source text not null,
+  first_sequence bigint not null,
+  number bigint generated always as identity,
+  verdicts text[] not null,
+  targets text[],
+  primary key (queue, source, first_sequence, number)
+);
+
+create table phxqueue.aborts (
+  queue text not null,
+  source text not null,
+  sequence bigint not null,
+  target text,
+  verdict text,
+  primary key (queue, source, sequence)
+);
+create index on phxqueue.aborts (target);
+
+create table phxqueue.aborted_sends (
+  queue text not null,
+  source text not null,
+  sequence bigint not null,
+  abort_id bigint not null,
+  primary key (queue, source, sequence)
+);
+create index on phxqueue.aborted_sends (abort_id);
 `;
 
 /** Whether the table of the outbox accepts this name of a queue. */

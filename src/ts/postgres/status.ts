@@ -10,7 +10,7 @@ const LISTED_ROWS_MAX = 1_000;
 /** The outbox rows of one queue. The view `phxqueue.status` has the same figures. */
 export interface OutboxStatus {
   readonly queue: string;
-  /** The committed rows that the cluster has not confirmed yet. */
+  /** The committed rows that the cluster has not confirmed yet, including aborts and signals. */
   readonly waiting: number;
   /** The age of the oldest waiting row, or 0. */
   readonly lagMs: number;
@@ -21,9 +21,12 @@ export interface OutboxStatus {
 /** A row that the relay has set aside in the table `phxqueue.failed`. */
 export interface FailedRow {
   readonly queue: string;
-  /** The message as the HTTP API takes it. It is null if the code is `no_longer_kept`, or if it is not valid text. */
+  /**
+   * The message as the HTTP API takes it. The row of an abort or a signal has the field `abort` or `signal`, and its
+   * selector. It is null if the code is `no_longer_kept`, or if it is not valid text.
+   */
   readonly message: Readonly<Record<string, unknown>> | null;
-  /** The code of the cluster's refusal, such as `queue_not_found` or `message_too_large`. */
+  /** The code of the cluster's refusal, such as `queue_not_found`, `message_too_large` or `message_not_found`. */
   readonly code: string;
   readonly error: string;
   readonly failedAt: Date;

@@ -75,15 +75,16 @@ export function adapt(call: string, tx: Transaction): Adapter {
 }
 
 /** Like `adapt`, but catches an ORM's main object in place of its transaction. A pool of `pg` is the way to send without one. */
-export function adaptForSend(tx: Transaction): Adapter {
-  const adapter = adapt('outbox.send', tx);
+export function adaptForSend(tx: Transaction, action: 'send' | 'abort' | 'signal' = 'send'): Adapter {
+  const adapter = adapt(`outbox.${action}`, tx);
   if (!adapter.autocommits) return adapter;
+  const row = action === 'send' ? 'message' : action;
   const problem =
-    "outbox.send needs the ORM's transaction: with its main object, the message commits even if your writes roll back. " +
-    'To send without a transaction, pass a pool of pg';
+    `outbox.${action} needs the ORM's transaction: with its main object, the ${row} commits even if your writes roll back. ` +
+    `To ${action} without a transaction, pass a pool of pg`;
   if (runsPlans(tx) || !has(tx, 'query')) throw argumentError(problem);
   // Release 0.5.0 accepts every object with a method `query`, which TypeORM's have.
-  if (managerOf(tx) !== undefined) warnOnce('outbox.send without a transaction', problem);
+  if (managerOf(tx) !== undefined) warnOnce(`outbox.${action} without a transaction`, problem);
   return adapter;
 }
 

@@ -92,7 +92,8 @@ const RETRY_NAMES: NamesOf<NonNullable<MessageOptions['retry']>> = {
   backoffMaxMs: true,
 };
 
-const SDK_ERRORS: ErrorStyle = {
+/** Makes the shared checks throw the SDK's errors, with its names of the fields. */
+export const SDK_ERRORS: ErrorStyle = {
   nameOf: toCamelName,
   toError: (code, message) => new PhxQueueError(code, message),
 };

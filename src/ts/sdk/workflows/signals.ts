@@ -133,8 +133,8 @@ async function awaitRead(
   }
 }
 
-/** An id often is the number of a row. */
-function toSignalId(given: unknown): string | undefined {
+/** Checks the id of a signal, and returns it as text. It often is the number of a row. */
+export function toSignalId(given: unknown): string | undefined {
   if (given === undefined) return undefined;
   const id = typeof given === 'bigint' || Number.isSafeInteger(given) ? String(given) : given;
   if (typeof id === 'string' && id !== '' && id.isWellFormed() && Buffer.byteLength(id) <= KEY_BYTES_MAX) return id;

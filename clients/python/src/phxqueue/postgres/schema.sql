@@ -160,86 +160,11 @@ from (
   select queue, 0, count(*), null from phxqueue.failed group by queue
 ) parts group by queue;
 
--- Takes or renews the lease of the active relay. It also takes a lease that was renewed by a clock far ahead.
-create or replace function phxqueue.hold_lease(relay_id uuid) returns boolean language plpgsql as $$
-begin
-  set local synchronous_commit = off;
-  update phxqueue.relay set holder = relay_id, renewed_at = clock_timestamp()
-  where holder = relay_id or abs(extract(epoch from clock_timestamp() - renewed_at)) * 1000 > 5000;
-  if not found and not exists (select from phxqueue.relay) then
-    insert into phxqueue.relay (holder, renewed_at) values (relay_id, clock_timestamp()) on conflict do nothing;
-  end if;
-  return found;
-end $$;
-
--- Lists the queues that have new rows, with one index lookup for each.
-create function phxqueue.waiting_queues() returns setof text language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
-declare name text := '';
-begin
-  loop
-    select queue into name from phxqueue.outbox where queue > name order by queue limit 1;
-    exit when not found;
-    return next name;
-  end loop;
-end $$;
-
 -- Changes with every restart, failover and restore, after which this database may be older than the cluster knows it.
 create function phxqueue.epoch() returns text language sql stable as $$
   select concat_ws('/', extract(epoch from pg_postmaster_start_time()), oid, pg_relation_filenode('phxqueue.sources'))
   from pg_database where datname = current_database()
 $$;
-
--- Returns the next rows to send, and numbers new rows only if every numbered row is sent. It continues a source only
--- in the source's epoch, and only from the number that the relay knows. Otherwise it starts a new source.
-create or replace function phxqueue.next_batch(relay_id uuid, name text, known_source text, known_through bigint, rows_max integer)
-returns json language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
-declare
-  s phxqueue.sources;
-  may_number boolean := false;
-  moved bigint;
-begin
-  if exists (select from phxqueue.outbox where queue = name) then
-    perform from phxqueue.relay where holder = relay_id for update;
-    may_number := found;
-  end if;
-  select * into s from phxqueue.sources x where queue = name and sent_through < numbered_through
-    and (select max(sequence) from phxqueue.sent where source = x.number) > sent_through
-  order by number limit 1;
-  if not found and not may_number then return null; end if;
-  -- The cluster must never see a number that a crash of the database can take back.
-  if current_setting('synchronous_commit') = 'off' then set local synchronous_commit = local; end if;
-  if s.number is not null then
-    -- An interrupted commit is visible before a synchronous standby has it. The commit of this write waits for both.
-    update phxqueue.sources set numbered_through = numbered_through where number = s.number;
-  else
-    select * into s from phxqueue.sources where queue = name order by number desc limit 1;
-    if (s.id, s.numbered_through, s.epoch) is distinct from (known_source, known_through, phxqueue.epoch()) then
-      insert into phxqueue.sources (queue, epoch) values (name, phxqueue.epoch()) returning * into s;
-    end if;
-    with head as (
-      select place, bytes, sum(bytes) over (order by id) as total
-      from (select ctid as place, id, bytes from phxqueue.outbox where queue = name order by id limit rows_max) oldest
-    ), taken as (
-      delete from phxqueue.outbox
-      where ctid = any(array(select place from head where total <= greatest(bytes, 4194304))) returning *
-    )
-    insert into phxqueue.sent (source, sequence, id, queue, message, bytes, created_at)
-    select s.number, s.numbered_through + row_number() over (order by id), id, queue, message, bytes, created_at from taken;
-    get diagnostics moved = row_count;
-    update phxqueue.sources set numbered_through = numbered_through + moved where number = s.number returning * into s;
-  end if;
-  -- The numbers of one request are consecutive, so a batch ends at a row that was set aside.
-  return (
-    select json_build_object('source', s.number, 'id', s.id, 'previous', s.sent_through, 'first', min(sequence),
-      'numbered_through', case when moved is not null then s.numbered_through end,
-      'messages', json_agg(message order by sequence))
-    from (
-      select *, sum(bytes) over w as total, sequence - first_value(sequence) over w + 1 - row_number() over w as skipped
-      from (select * from phxqueue.sent where source = s.number and sequence > s.sent_through
-        order by sequence limit rows_max) unsent
-      window w as (order by sequence)
-    ) head where skipped = 0 and total <= greatest(bytes, 4194304) having count(*) > 0);
-end $$;
 
 -- Records that the cluster has stored a batch. If a crash undoes this, the cluster recognizes the repetition.
 create function phxqueue.confirm(source_number integer, previous bigint, through bigint)
@@ -251,43 +176,6 @@ begin
   update phxqueue.sent set sent_at = now()
   where source = source_number and sequence > previous and sequence <= through and sent_at < now() - interval '10 s';
 end $$;
-
--- Makes the rows after a number unsent again. It records and returns the problem if some of them have been deleted.
-create function phxqueue.rewind(source_number integer, through bigint) returns text language sql as $$
-  with s as (update phxqueue.sources set sent_through = least(sent_through, through) where number = source_number returning *)
-  insert into phxqueue.failed (id, queue, created_at, code, error)
-  select 0, queue, now(), 'no_longer_kept', format(
-    'queue "%s" lacks up to %s messages that it had confirmed%s, and the outbox has already deleted their rows',
-    queue, deleted_through - through, case when through = 0 then ', and perhaps earlier ones' end)
-  from s where deleted_through > through returning error
-$$;
-
--- Sets one numbered row aside.
-create function phxqueue.fail_row(source_number integer, row_sequence bigint, code text, error text)
-returns void language sql as $$
-  with taken as (delete from phxqueue.sent where source = source_number and sequence = row_sequence returning *)
-  insert into phxqueue.failed (id, queue, message, created_at, code, error)
-  select id, queue, message, created_at, code, error from taken
-$$;
-
--- Sets some of the unsent rows of a queue aside, and returns their number. Numbered rows keep their numbers while
--- the queue exists, because it may have stored them.
-create function phxqueue.fail_queue(name text, code text, error text) returns bigint language sql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
-  with numbered as (
-    delete from phxqueue.sent where ctid = any(array(
-      select r.ctid from phxqueue.sources s join phxqueue.sent r on r.source = s.number and r.sequence > s.sent_through
-      where s.queue = name and code = 'queue_not_found' limit 5000))
-    returning id, queue, message, created_at
-  ), fresh as (
-    delete from phxqueue.outbox
-    where ctid = any(array(select ctid from phxqueue.outbox where queue = name limit 5000))
-    returning id, queue, message, created_at
-  ), moved as (
-    insert into phxqueue.failed (id, queue, message, created_at, code, error)
-    select *, code, error from (select * from numbered union all select * from fresh) taken returning 1
-  )
-  select count(*) from moved
-$$;
 
 -- Deletes some of the sent rows of a queue that are older than keep_ms, and returns whether more may be left.
 create function phxqueue.delete_sent(name text, keep_ms bigint) returns boolean language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
@@ -311,17 +199,6 @@ begin
   end loop;
   return false;
 end $$;
-
--- Deletes the sources of a queue that have no rows left, and returns their ids. While the queue exists, two stay: the
--- newest, and the newest that has deleted rows, whose mark reveals a restore of the cluster to before those rows.
-create function phxqueue.delete_sources(name text, has_queue boolean) returns setof text language sql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
-  delete from phxqueue.sources s
-  where queue = name and (select max(sequence) from phxqueue.sent where source = s.number) is null
-    and (not has_queue or exists (
-      select from phxqueue.sources later
-      where later.queue = name and later.number > s.number and (later.deleted_through > 0 or s.deleted_through = 0)))
-  returning id
-$$;
 
 end if;
 if to_regclass('phxqueue.follow_ups') is null then
@@ -616,43 +493,7 @@ begin
 exception when character_not_in_repertoire or untranslatable_character then return false;
 end $$;
 
--- Sets those of a queue's next rows aside that cannot be converted. It returns one's error, or null if there are none.
-create function phxqueue.fail_unreadable(name text) returns text language sql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
-  with taken as (
-    delete from phxqueue.outbox where ctid = any(array(
-      select ctid from phxqueue.outbox where queue = name order by id limit 5000))
-      and not phxqueue.is_utf8(message::text)
-    returning *
-  )
-  insert into phxqueue.failed (id, queue, message, created_at, code, error)
-  select id, queue, message, created_at, 'invalid_body', format('row %s cannot be converted to UTF-8', id) from taken
-  returning error
-$$;
-
-grant execute on function phxqueue.is_utf8, phxqueue.fail_unreadable to public;
-
-create or replace function phxqueue.retry(queue text, codes text[] default null, rows_max integer default null)
-returns bigint language plpgsql as $$
-declare
-  places tid[] := array(select ctid from phxqueue.failed f
-    where f.queue = retry.queue and (codes is null or code = any(codes)) and message is not null limit rows_max);
-  messages bigint;
-  follow_ups bigint := 0;
-begin
-  with taken as (delete from phxqueue.failed f where ctid = any(places) and cluster is null returning f.*)
-  insert into phxqueue.outbox (id, queue, message, created_at)
-  select id, taken.queue, case when starts_with(message::text, '"{') and strpos(message::text, 'outbox-id') > 0
-    then (message #>> '{}')::json else message end, created_at from taken;
-  get diagnostics messages = row_count;
-  -- The role of a relay may lack the rights on the table of follow-ups.
-  if messages < cardinality(places) then
-    with taken as (delete from phxqueue.failed f where ctid = any(places) and cluster is not null returning f.*)
-    insert into phxqueue.follow_ups (message_id, from_queue, group_name, queue, message, expires_at, cluster)
-    select '', from_queue, '', taken.queue, message, now() + interval '14 days', cluster from taken order by created_at;
-    get diagnostics follow_ups = row_count;
-  end if;
-  return messages + follow_ups;
-end $$;
+grant execute on function phxqueue.is_utf8 to public;
 
 create or replace function phxqueue.wake_relay() returns trigger language plpgsql as $$
 begin
@@ -782,58 +623,6 @@ begin
 end $$;
 
 
--- Returns the next rows to send, and numbers new rows only if every numbered row is sent. It continues a source only
--- in the source's epoch, and only from the number that the relay knows. Otherwise it starts a new source.
-create or replace function phxqueue.next_batch(relay_id uuid, name text, known_source text, known_through bigint, rows_max integer)
-returns json language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
-declare
-  s phxqueue.sources;
-  may_number boolean := false;
-  moved bigint;
-begin
-  if exists (select from phxqueue.outbox where queue = name) then
-    perform from phxqueue.relay where holder = relay_id for update;
-    may_number := found;
-  end if;
-  select * into s from phxqueue.sources x where queue = name and sent_through < numbered_through
-    and (select max(sequence) from phxqueue.sent where source = x.number) > sent_through
-  order by number limit 1;
-  if not found and not may_number then return null; end if;
-  -- The cluster must never see a number that a crash of the database can take back.
-  if current_setting('synchronous_commit') = 'off' then set local synchronous_commit = local; end if;
-  if s.number is not null then
-    -- An interrupted commit is visible before a synchronous standby has it. The commit of this write waits for both.
-    update phxqueue.sources set numbered_through = numbered_through where number = s.number;
-  else
-    select * into s from phxqueue.sources where queue = name order by number desc limit 1;
-    if (s.id, s.numbered_through, s.epoch) is distinct from (known_source, known_through, phxqueue.epoch()) then
-      insert into phxqueue.sources (queue, epoch) values (name, phxqueue.epoch()) returning * into s;
-    end if;
-    with head as (
-      select place, bytes, sum(bytes) over (order by id) as total
-      from (select ctid as place, id, bytes from phxqueue.outbox where queue = name order by id limit rows_max) oldest
-    ), taken as (
-      delete from phxqueue.outbox
-      where ctid = any(array(select place from head where total <= greatest(bytes, 4194304))) returning *
-    )
-    insert into phxqueue.sent (source, sequence, id, queue, message, bytes, created_at)
-    select s.number, s.numbered_through + row_number() over (order by id), id, queue, message, bytes, created_at from taken;
-    get diagnostics moved = row_count;
-    update phxqueue.sources set numbered_through = numbered_through + moved where number = s.number returning * into s;
-  end if;
-  -- The numbers of one request are consecutive, so a batch ends at a row that was set aside.
-  return (
-    select json_build_object('source', s.number, 'id', s.id, 'previous', s.sent_through, 'first', min(sequence),
-      'numbered_through', case when moved is not null then s.numbered_through end,
-      'messages', json_agg(message order by sequence))
-    from (
-      select *, sum(bytes) over w as total, sequence - first_value(sequence) over w + 1 - row_number() over w as skipped
-      from (select * from phxqueue.sent where source = s.number and sequence > s.sent_through
-        order by sequence limit rows_max) unsent
-      window w as (order by sequence)
-    ) head where skipped = 0 and total <= greatest(bytes, 4194304) having count(*) > 0);
-end $$;
-
 declare statement text;
 begin
   for statement in
@@ -926,23 +715,944 @@ begin
   return true;
 end $$;
 
--- Takes or renews the lease of the active relay. It also takes a lease that was renewed by a clock far ahead.
-create or replace function phxqueue.hold_lease(relay_id uuid) returns boolean language plpgsql as $$
-begin
-  set local synchronous_commit = off;
-  update phxqueue.relay set holder = relay_id, renewed_at = clock_timestamp()
-  where holder = relay_id or abs(extract(epoch from clock_timestamp() - renewed_at)) * 1000 > 5000;
-  if not found and not exists (select from phxqueue.relay) then
-    insert into phxqueue.relay (holder, renewed_at) values (relay_id, clock_timestamp()) on conflict do nothing;
-  end if;
-  -- Claims above read committed delete no rows, so the active relay does it for them.
-  if found then perform phxqueue.clean_inbox(5000, 60000); end if;
-  return found;
-end $$;
-
 -- The functions run with the rights of the caller.
 grant execute on function phxqueue.claim, phxqueue.clean_inbox to public;
 grant select, update on sequence phxqueue.inbox_cleaned_at to public;
+
+end if;
+if to_regclass('phxqueue.identity') is null then
+
+begin
+create table phxqueue.identity (
+  is_single boolean primary key default true check (is_single),
+  id uuid not null default gen_random_uuid()
+);
+exception when duplicate_table then return;
+end;
+
+declare own_limit text := current_setting('lock_timeout');
+begin
+  perform set_config('lock_timeout', '200', true);
+  for try in 1..50 loop
+    begin
+      lock table phxqueue.outbox, phxqueue.relay, phxqueue.sources, phxqueue.sent, phxqueue.failed;
+      exit;
+    exception when lock_not_available then
+      if try = 50 then
+        raise lock_not_available using message = 'cannot migrate the schema phxqueue while a long transaction uses it';
+      end if;
+      perform pg_sleep(0.2);
+    end;
+  end loop;
+  perform set_config('lock_timeout', own_limit, true);
+end;
+
+alter table phxqueue.relay add column version integer not null default 4;
+
+alter table phxqueue.outbox add column action text, add column target text, add column blocks text[];
+create index on phxqueue.outbox (queue, target) where action is not null or blocks is not null;
+alter table phxqueue.sent add column action text, add column carried_abort json;
+alter table phxqueue.failed add column action text, add column carried_abort json, add column source integer, add column sequence bigint;
+alter table phxqueue.sources add column queue_id text, add column incarnation text,
+  add column lost_through bigint not null default 0, add column last_abort bigint not null default 0,
+  add column is_set_aside boolean not null default false;
+
+create table phxqueue.verdicts (
+  queue text not null,
+  source text not null,
+  first_sequence bigint not null,
+  number bigint generated always as identity,
+  verdicts text[] not null,
+  targets text[],
+  primary key (queue, source, first_sequence, number)
+);
+
+create table phxqueue.aborts (
+  queue text not null,
+  source text not null,
+  sequence bigint not null,
+  target text,
+  verdict text,
+  primary key (queue, source, sequence)
+);
+create index on phxqueue.aborts (target);
+
+create table phxqueue.aborted_sends (
+  queue text not null,
+  source text not null,
+  sequence bigint not null,
+  abort_id bigint not null,
+  primary key (queue, source, sequence)
+);
+create index on phxqueue.aborted_sends (abort_id);
+
+-- PostgreSQL reads no field of a JSON text that has an escape for NUL, or for a character that its encoding lacks.
+-- This turns every such escape into plain text.
+create function phxqueue.quote_escapes(value json) returns json language sql stable as $$
+  select case when strpos(value::text, chr(92)) = 0 then value else
+    replace(replace(value::text, chr(92) || chr(92), chr(92) || 'u' || '005c'), chr(92) || 'u', chr(92) || chr(92) || 'u')::json end
+$$;
+
+-- Decodes a field of such a text, unless the database cannot hold its characters.
+create function phxqueue.decode_escapes(value text) returns text language plpgsql stable as $$
+begin
+  if value is null or strpos(value, chr(92)) = 0 then return value; end if;
+  begin
+    return replace((to_json(value))::text, chr(92) || chr(92) || 'u', chr(92) || 'u')::json #>> '{}';
+  exception when data_exception or feature_not_supported then return value;
+  end;
+end $$;
+
+-- Adds fields to an object without parsing its strings. Any other value stays as it is.
+create function phxqueue.with_fields(object json, fields json) returns json language sql stable as $$
+  select case when json_typeof(object) <> 'object' or fields is null or strpos(fields::text, '"') = 0 then object
+    when strpos(object::text, '"') = 0 then fields
+    else (left(fields::text, -1) || ',' || substr(object::text, strpos(object::text, '{') + 1))::json end
+$$;
+
+-- The names by which a control finds a send: its outbox id, and a hash of its dedup id, key and tenant. is_unique says
+-- whether the send's deduplication depends on the state of an earlier message.
+create function phxqueue.names_of(message json, out outbox_id text, out dedup text, out ordering_key text, out is_unique boolean)
+returns record language plpgsql stable as $$
+declare m record;
+begin
+  if json_typeof(message) <> 'object' then return; end if;
+  select * into m from json_to_record(phxqueue.quote_escapes(message))
+    as fields(headers json, outbox_id text, dedup_id text, dedup_mode text, key text, tenant text);
+  outbox_id := coalesce(m.outbox_id, m.headers ->> 'outbox-id');
+  is_unique := m.dedup_mode in ('pending', 'replace');
+  if m.key is null and m.dedup_id is null then return; end if;
+  ordering_key := json_build_array(phxqueue.decode_escapes(m.key), phxqueue.decode_escapes(nullif(m.tenant, '')));
+  dedup := 'dedup ' || encode(sha256(convert_to(
+    ordering_key || phxqueue.decode_escapes(m.dedup_id), getdatabaseencoding())), 'hex');
+  if m.key is null then ordering_key := null; end if;
+end $$;
+
+create function phxqueue.target_of(control json) returns text language sql stable as $$
+  select coalesce(outbox_id, dedup) from phxqueue.names_of(control)
+$$;
+
+-- A view has its owner's rights, so a role that only sends can read this one.
+create view phxqueue.older_relay as
+select renewed_at
+from phxqueue.relay where version < 5 and abs(extract(epoch from clock_timestamp() - renewed_at)) * 1000 <= 5000;
+grant select on phxqueue.older_relay to public;
+
+-- Stores a control that its caller has checked. It returns null, or the reason for which it has stored nothing.
+create function phxqueue.add_control(queue text, action text, message text) returns text language plpgsql as $$
+begin
+  if exists (select from phxqueue.older_relay) then
+    return 'the active relay cannot send aborts and signals: start a relay of release 0.8.0 or later, ' ||
+      'whose role may use all tables of the schema phxqueue';
+  end if;
+  insert into phxqueue.outbox (queue, message, action, target)
+  values (queue, message::json, action, phxqueue.target_of(message::json));
+  return null;
+end $$;
+
+create function phxqueue.abort(queue text, outbox_id uuid default null, dedup_id text default null, key text default null, tenant text default null, kind text default null,
+  group_name text default null, reason text default null, force boolean default null)
+returns void language plpgsql as $$
+declare problem text;
+begin
+  if not phxqueue.is_utf8(concat_ws(' ', dedup_id, key, tenant, kind, reason)) then
+    raise invalid_parameter_value using message = 'phxqueue.abort: a text cannot be converted to UTF-8';
+  end if;
+  problem := case
+    when queue is null or queue !~ '^[A-Za-z0-9_-][A-Za-z0-9_.-]{0,79}$' then format('%L is not a valid name of a queue', queue)
+    when (outbox_id is null) = (dedup_id is null) then 'name the message by either outbox_id or dedup_id'
+    when outbox_id::text !~ '^[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}$' then 'outbox_id must be a result of phxqueue.send'
+    when dedup_id is null and coalesce(key, tenant, kind) is not null then 'key, tenant and kind need a dedup_id'
+    when dedup_id = '' or kind = '' then 'dedup_id and kind must not be empty'
+    when octet_length(convert_to(key, 'UTF8')) not between 1 and 256 then 'key must have 1 to 256 bytes'
+    when octet_length(convert_to(tenant, 'UTF8')) > 256 then 'tenant may have 256 bytes'
+    when group_name !~ '^[A-Za-z0-9_-][A-Za-z0-9_.-]{0,79}$' then format('%L is not a valid name of a group', group_name)
+  end;
+  if kind is not null then dedup_id := concat_ws(':', octet_length(convert_to(kind, 'UTF8')), kind, dedup_id); end if;
+  if problem is null and octet_length(convert_to(dedup_id, 'UTF8')) > 256 then
+    problem := 'dedup_id may have 256 bytes, including its kind';
+  end if;
+  if problem is not null then raise invalid_parameter_value using message = 'phxqueue.abort: ' || problem; end if;
+  problem := phxqueue.add_control(queue, 'abort', json_strip_nulls(json_build_object('abort', json_build_object('group', group_name, 'reason', left(reason, 1024), 'force', nullif(force, false)),
+    'outbox_id', outbox_id, 'dedup_id', dedup_id, 'key', key, 'tenant', nullif(tenant, '')))::text);
+  if problem is not null then raise object_not_in_prerequisite_state using message = 'phxqueue.abort: ' || problem; end if;
+end $$;
+
+create function phxqueue.signal(queue text, outbox_id uuid default null, name text default null, value jsonb default null,
+  dedup_id text default null, key text default null, tenant text default null, kind text default null, id text default null)
+returns void language plpgsql as $$
+declare problem text;
+begin
+  if not phxqueue.is_utf8(concat_ws(' ', dedup_id, key, tenant, kind, name, value, id)) then
+    raise invalid_parameter_value using message = 'phxqueue.signal: a text cannot be converted to UTF-8';
+  end if;
+  problem := case
+    when queue is null or queue !~ '^[A-Za-z0-9_-][A-Za-z0-9_.-]{0,79}$' then format('%L is not a valid name of a queue', queue)
+    when (outbox_id is null) = (dedup_id is null) then 'name the message by either outbox_id or dedup_id'
+    when outbox_id::text !~ '^[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}$' then 'outbox_id must be a result of phxqueue.send'
+    when dedup_id is null and coalesce(key, tenant, kind) is not null then 'key, tenant and kind need a dedup_id'
+    when dedup_id = '' or kind = '' then 'dedup_id and kind must not be empty'
+    when octet_length(convert_to(key, 'UTF8')) not between 1 and 256 then 'key must have 1 to 256 bytes'
+    when octet_length(convert_to(tenant, 'UTF8')) > 256 then 'tenant may have 256 bytes'
+    when name is null or octet_length(convert_to(name, 'UTF8')) not between 1 and 256 then 'name must have 1 to 256 bytes'
+    when name in ('.', '..') then format('%L cannot name a signal', name)
+    when octet_length(convert_to(id, 'UTF8')) not between 1 and 256 then 'id must have 1 to 256 bytes'
+    when octet_length(convert_to(value::text, 'UTF8')) > 65536 then 'value may have 65536 bytes as JSON'
+  end;
+  if kind is not null then dedup_id := concat_ws(':', octet_length(convert_to(kind, 'UTF8')), kind, dedup_id); end if;
+  if problem is null and octet_length(convert_to(dedup_id, 'UTF8')) > 256 then
+    problem := 'dedup_id may have 256 bytes, including its kind';
+  end if;
+  if problem is not null then raise invalid_parameter_value using message = 'phxqueue.signal: ' || problem; end if;
+  problem := phxqueue.add_control(queue, 'signal', json_strip_nulls(json_build_object('signal', json_build_object('name', name, 'value', value::text, 'id', id),
+    'outbox_id', outbox_id, 'dedup_id', dedup_id, 'key', key, 'tenant', nullif(tenant, '')))::text);
+  if problem is not null then raise object_not_in_prerequisite_state using message = 'phxqueue.signal: ' || problem; end if;
+end $$;
+
+-- Takes or renews the lease of the active relay. It also takes a lease that was renewed by a clock far ahead, or by a
+-- relay that knows only an older version of the schema.
+create function phxqueue.hold_lease(relay_id uuid, schema_version integer) returns boolean language plpgsql as $$
+begin
+  set local synchronous_commit = off;
+  update phxqueue.relay set holder = relay_id, renewed_at = clock_timestamp(), version = schema_version
+  where holder = relay_id or version < schema_version
+    or abs(extract(epoch from clock_timestamp() - renewed_at)) * 1000 > 5000;
+  if not found and not exists (select from phxqueue.relay) then
+    insert into phxqueue.relay (holder, renewed_at, version) values (relay_id, clock_timestamp(), schema_version)
+    on conflict do nothing;
+  end if;
+  if not found then return false; end if;
+  -- Claims above read committed delete no rows, so the active relay does it for them.
+  perform phxqueue.clean_inbox(5000, 60000);
+  return true;
+end $$;
+
+create or replace function phxqueue.hold_lease(relay_id uuid) returns boolean language sql as $$
+  select phxqueue.hold_lease(relay_id, 4)
+$$;
+
+-- Lists the queues that have new rows.
+create or replace function phxqueue.queues_with_rows() returns setof text language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+declare name text := '';
+begin
+  loop
+    select queue into name from phxqueue.outbox where queue > name order by queue limit 1;
+    exit when not found;
+    return next name;
+  end loop;
+end $$;
+
+-- Lists those whose rows a relay before release 0.8.0 can send.
+create or replace function phxqueue.waiting_queues() returns setof text language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+declare name text := '';
+begin
+  loop
+    select queue into name from phxqueue.outbox where queue > name and action is null and blocks is null order by queue limit 1;
+    exit when not found;
+    return next name;
+  end loop;
+end $$;
+
+-- Sets one numbered row aside.
+create or replace function phxqueue.fail_row(source_number integer, row_sequence bigint, code text, error text)
+returns void language sql as $$
+  with taken as (delete from phxqueue.sent where source = source_number and sequence = row_sequence returning *)
+  insert into phxqueue.failed (id, queue, message, created_at, action, code, error)
+  select id, queue, message, created_at, action, code, error from taken
+$$;
+
+-- Sets some of the unsent rows of a queue aside, and returns their number. Numbered rows keep their numbers while
+-- the queue exists, because it may have stored them. So do the rows that are sent again after a restore.
+create or replace function phxqueue.fail_queue(name text, code text, error text) returns bigint language sql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+  with numbered as (
+    delete from phxqueue.sent where ctid = any(array(
+      select r.ctid from phxqueue.sources s
+        join phxqueue.sent r on r.source = s.number and r.sequence > greatest(s.sent_through, s.lost_through)
+      where s.queue = name and code = 'queue_not_found' limit 5000))
+    returning id, queue, message, created_at, action
+  ), fresh as (
+    delete from phxqueue.outbox
+    where ctid = any(array(select ctid from phxqueue.outbox where queue = name limit 5000))
+    returning id, queue, message, created_at, action
+  ), moved as (
+    insert into phxqueue.failed (id, queue, message, created_at, action, code, error)
+    select *, code, error from (select * from numbered union all select * from fresh) taken returning 1
+  )
+  select count(*) from moved
+$$;
+
+-- Sets those of a queue's next rows aside that cannot be converted. It returns one's error, or null if there are none.
+create or replace function phxqueue.fail_unreadable(name text) returns text language sql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+  with taken as (
+    delete from phxqueue.outbox where ctid = any(array(
+      select ctid from phxqueue.outbox where queue = name order by id limit 5000))
+      and not phxqueue.is_utf8(message::text)
+    returning *
+  )
+  insert into phxqueue.failed (id, queue, message, created_at, action, code, error)
+  select id, queue, message, created_at, action, 'invalid_body', format('row %s cannot be converted to UTF-8', id) from taken
+  returning error
+$$;
+
+-- Deletes the sources of a queue that have no rows left, and returns their ids. While the queue exists, two stay: the
+-- newest, and the newest that has deleted rows, whose mark reveals a restore of the cluster to before those rows.
+-- So does a source whose rows are set aside because their queue was deleted.
+create or replace function phxqueue.delete_sources(name text, has_queue boolean) returns setof text language sql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+  delete from phxqueue.sources s
+  where queue = name and (select max(sequence) from phxqueue.sent where source = s.number) is null
+    and not (is_set_aside and exists (select from phxqueue.failed where queue = name and code = 'queue_deleted'))
+    and (not has_queue or exists (
+      select from phxqueue.sources later
+      where later.queue = name and later.number > s.number and (later.deleted_through > 0 or s.deleted_through = 0)))
+  returning id
+$$;
+
+create or replace function phxqueue.retry(queue text, codes text[] default null, rows_max integer default null)
+returns bigint language plpgsql as $$
+declare
+  places tid[] := array(select ctid from phxqueue.failed f
+    where f.queue = retry.queue and (codes is null or code = any(codes)) and message is not null limit rows_max);
+  messages bigint;
+  follow_ups bigint := 0;
+begin
+  with taken as (delete from phxqueue.failed f where ctid = any(places) and cluster is null returning f.*)
+  insert into phxqueue.outbox (id, queue, message, created_at, action, target)
+  select id, taken.queue, case when starts_with(message::text, '"{') and strpos(message::text, 'outbox-id') > 0
+    then (message #>> '{}')::json else message end, created_at,
+    action, case when action is not null then phxqueue.target_of(message) end from taken;
+  get diagnostics messages = row_count;
+  -- The role of a relay may lack the rights on the table of follow-ups.
+  if messages < cardinality(places) then
+    with taken as (delete from phxqueue.failed f where ctid = any(places) and cluster is not null returning f.*)
+    insert into phxqueue.follow_ups (message_id, from_queue, group_name, queue, message, expires_at, cluster)
+    select '', from_queue, '', taken.queue, message, now() + interval '14 days', cluster from taken order by created_at;
+    get diagnostics follow_ups = row_count;
+  end if;
+  return messages + follow_ups;
+end $$;
+
+-- Lists the first verdicts of the rows of a range that are sent again after a restore.
+create function phxqueue.verdicts_of(s phxqueue.sources, first_row bigint, last_row bigint)
+returns table (row_sequence bigint, verdict text, target text) language plpgsql stable set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+begin
+  last_row := least(last_row, s.lost_through);
+  if last_row < first_row then return; end if;
+  return query select distinct on (1) v.first_sequence + u.place - 1, u.verdict, u.target
+  from phxqueue.verdicts v, unnest(v.verdicts, v.targets) with ordinality as u(verdict, target, place)
+  where v.queue = s.queue and v.source = s.id and v.first_sequence between first_row - 1000 and last_row
+    and u.verdict is not null and v.first_sequence + u.place - 1 between first_row and last_row
+  order by 1, v.number;
+end $$;
+
+-- Finds an unsent abort that names a send, preferably one for all groups. The role of an older relay may lack the rights
+-- on the table of numbered aborts, so has_numbered says whether to read it.
+create function phxqueue.abort_for(name text, send_id bigint, outbox_id text, dedup text, has_numbered boolean,
+  out abort_id bigint, out is_by_dedup boolean, out options json, out has_group boolean)
+returns record language plpgsql stable set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+declare a record;
+begin
+  for a in select o.id, o.target, phxqueue.with_fields(replace((phxqueue.quote_escapes(o.message) -> 'abort')::text, chr(92) || chr(92) || 'u', chr(92) || 'u')::json, json_build_object('created_at', to_char(o.created_at at time zone 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"'))) as options from phxqueue.outbox o
+    where queue = name and action = 'abort' and target = any(array[outbox_id, dedup]) and (target = outbox_id or id > send_id)
+  loop
+    continue when abort_id is not null and not has_group;
+    abort_id := a.id;
+    is_by_dedup := a.target is not distinct from dedup;
+    options := a.options;
+    has_group := phxqueue.quote_escapes(options) ->> 'group' is not null;
+  end loop;
+  if not has_numbered then return; end if;
+  for a in select r.id, n.target, phxqueue.with_fields(phxqueue.with_fields(replace((phxqueue.quote_escapes(r.message) -> 'abort')::text, chr(92) || chr(92) || 'u', chr(92) || 'u')::json, json_build_object('created_at', to_char(r.created_at at time zone 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"'))), json_strip_nulls(json_build_object('verdict', n.verdict))) as options
+    from phxqueue.aborts n join phxqueue.sources s on s.queue = name and s.id = n.source
+      join phxqueue.sent r on r.source = s.number and r.sequence = n.sequence
+    where n.target = any(array[outbox_id, dedup]) and (n.target = outbox_id or r.id > send_id)
+      and n.sequence > s.sent_through
+    order by r.id desc
+  loop
+    -- The earliest abort wins, because its verdict says whether the message has begun.
+    continue when abort_id is not null and not has_group and phxqueue.quote_escapes(a.options) ->> 'group' is not null;
+    abort_id := a.id;
+    is_by_dedup := a.target is not distinct from dedup;
+    options := a.options;
+    has_group := phxqueue.quote_escapes(options) ->> 'group' is not null;
+  end loop;
+end $$;
+
+-- Lists the numbered sends of a range that an unsent abort names. With has_verdicts, an abort by dedup id passes over a
+-- resent row if a later one of that id was stored too.
+create function phxqueue.find_aborts(s phxqueue.sources, first_row bigint, last_row bigint, has_verdicts boolean)
+returns table (row_sequence bigint, abort_id bigint, options json) language plpgsql stable set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+declare
+  has_numbered boolean := exists (select from phxqueue.sources where queue = s.queue and last_abort > sent_through and not is_set_aside);
+  r record;
+  a record;
+  stored_ids bigint[];
+  stored_names text[];
+begin
+  if not has_numbered and (select id from phxqueue.outbox where queue = s.queue and action = 'abort' order by target limit 1) is null
+    then return;
+  end if;
+  for r in select x.sequence, x.id, n.outbox_id, n.dedup from phxqueue.sent x, phxqueue.names_of(x.message) n
+    where x.source = s.number and x.sequence between first_row and last_row and x.action is null and x.carried_abort is null
+  loop
+    a := phxqueue.abort_for(s.queue, r.id, r.outbox_id, r.dedup, has_numbered);
+    continue when a.abort_id is null;
+    if has_verdicts and a.is_by_dedup and r.sequence <= s.lost_through then
+      if stored_ids is null then
+        select coalesce(array_agg(id), '{}'), array_agg((phxqueue.names_of(message)).dedup) into stored_ids, stored_names from (
+          select x.id, x.message, sum(x.bytes) over (order by x.sequence) as total
+          from phxqueue.verdicts_of(s, first_row, first_row + 5000) v
+            join phxqueue.sent x on x.source = s.number and x.sequence = v.row_sequence
+          where v.verdict <> 'duplicate' and x.action is null
+        ) stored where total <= 16777216;
+      end if;
+      continue when exists (select from unnest(stored_ids, stored_names) as later(id, dedup)
+        where later.dedup = r.dedup and later.id > r.id and later.id < a.abort_id);
+    end if;
+    row_sequence := r.sequence;
+    abort_id := a.abort_id;
+    options := a.options;
+    return next;
+  end loop;
+end $$;
+
+-- Like find_aborts, for a request that will carry those aborts. It remembers which send has carried which.
+create function phxqueue.attach_aborts(s phxqueue.sources, first_row bigint, last_row bigint, has_verdicts boolean)
+returns table (row_sequence bigint, options json) language plpgsql as $$
+declare a record;
+begin
+  for a in select * from phxqueue.find_aborts(s, first_row, last_row, has_verdicts) loop
+    insert into phxqueue.aborted_sends values (s.queue, s.id, a.row_sequence, a.abort_id) on conflict do nothing;
+    row_sequence := a.row_sequence;
+    options := a.options;
+    return next;
+  end loop;
+end $$;
+
+-- Whether the queue has stored a send that carried an abort. Without a history, it forgets such a message at once.
+create function phxqueue.has_aborted_send(name text, row_id bigint) returns boolean language plpgsql stable set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+declare
+  send record;
+  s phxqueue.sources;
+begin
+  for send in select * from phxqueue.aborted_sends where abort_id = row_id order by abort_id loop
+    select * into s from phxqueue.sources where queue = name and id = send.source and not is_set_aside;
+    -- The send need not have been lost.
+    s.lost_through := send.sequence;
+    if exists (select from phxqueue.verdicts_of(s, send.sequence, send.sequence) where verdict <> 'duplicate') then
+      return true;
+    end if;
+  end loop;
+  return false;
+end $$;
+
+-- Chooses the oldest rows, up to the first send that must not overtake one of the controls among them.
+create function phxqueue.choose_with_controls(name text, rows_max integer) returns tid[] language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+declare
+  r record;
+  n record;
+  places tid[] := '{}';
+  targets text[] := '{}';
+  has_outbox_id boolean := false;
+  total bigint := 0;
+begin
+  for r in select ctid, action, target, bytes, message from phxqueue.outbox where queue = name order by id limit rows_max loop
+    total := total + r.bytes;
+    exit when total > greatest(r.bytes, 4194304);
+    if r.action is not null then
+      targets := targets || r.target;
+      has_outbox_id := has_outbox_id or not starts_with(r.target, 'dedup ');
+    elsif targets <> '{}' then
+      n := phxqueue.names_of(r.message);
+      -- The message behind an outbox id may have any dedup id.
+      exit when n.dedup = any(targets) or (n.is_unique and has_outbox_id);
+    end if;
+    places := places || r.ctid;
+  end loop;
+  return places;
+end $$;
+
+-- Chooses the oldest sends while controls cannot be sent. A send waits if an abort names it, or if it must not overtake
+-- a row that waits. Its column blocks then has the names of the later sends that must wait for it.
+create function phxqueue.choose_without_controls(name text, rows_max integer) returns tid[] language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+declare
+  r record;
+  n record;
+  a record;
+  places tid[] := '{}';
+  blocked text[];
+  own text[];
+  total bigint := 0;
+begin
+  if (select id from phxqueue.outbox where queue = name and action is not null order by target limit 1) is null then
+    -- An operator has deleted the controls.
+    update phxqueue.outbox set blocks = null where queue = name and target is null and blocks is not null;
+  end if;
+  blocked := array(select unnest(blocks) from phxqueue.outbox where queue = name and target is null and blocks is not null);
+  for r in select ctid, id, bytes, message from phxqueue.outbox where queue = name and action is null and blocks is null
+    order by id limit rows_max
+  loop
+    total := total + r.bytes;
+    exit when total > greatest(r.bytes, 4194304);
+    n := phxqueue.names_of(r.message);
+    a := phxqueue.abort_for(name, r.id, n.outbox_id, n.dedup, false);
+    own := case
+      when a.abort_id is not null and not a.has_group then array[n.dedup]
+      when a.has_group or array[n.dedup, n.ordering_key] && blocked
+        or exists (select from phxqueue.outbox where queue = name and action is not null and target = n.dedup and id < r.id)
+        then array[n.dedup, n.ordering_key]
+    end;
+    if own is null then
+      places := places || r.ctid;
+    else
+      own := array_remove(own, null);
+      update phxqueue.outbox set blocks = own where ctid = r.ctid;
+      blocked := blocked || own;
+    end if;
+  end loop;
+  return places;
+end $$;
+
+-- Chooses the rows of a queue that get the next numbers.
+create function phxqueue.choose_rows(name text, rows_max integer, has_controls boolean) returns tid[]
+language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+declare
+  places tid[] := array(
+    select place from (
+      select place, bytes, sum(bytes) over (order by id) as total
+      from (select ctid as place, id, bytes from phxqueue.outbox where queue = name order by id limit rows_max) oldest
+    ) head where total <= greatest(bytes, 4194304));
+begin
+  -- This comes second, so that it sees every control that has committed with those rows.
+  if (select id from phxqueue.outbox where queue = name and (action is not null or blocks is not null) order by target limit 1) is null then return places; end if;
+  if has_controls then return phxqueue.choose_with_controls(name, rows_max); end if;
+  return phxqueue.choose_without_controls(name, rows_max);
+end $$;
+
+-- Moves rows to the table sent, with the next numbers of a source: first the sends, and then the controls.
+create function phxqueue.number_rows(s phxqueue.sources, places tid[], has_controls boolean) returns phxqueue.sources
+language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+declare
+  first_row bigint := s.numbered_through + 1;
+  moved bigint;
+  newest_abort bigint;
+  a record;
+begin
+  with taken as (delete from phxqueue.outbox where ctid = any(places) returning *), numbered as (
+    insert into phxqueue.sent (source, sequence, id, queue, message, bytes, created_at, action)
+    select s.number, s.numbered_through + row_number() over (order by action is not null, id), id, queue, message, bytes,
+      created_at, action
+    from taken returning sequence, action
+  )
+  select count(*), max(sequence) filter (where action = 'abort') into moved, newest_abort from numbered;
+  update phxqueue.sources set numbered_through = numbered_through + moved, last_abort = coalesce(newest_abort, last_abort)
+  where number = s.number returning * into s;
+  if not has_controls then return s; end if;
+  if newest_abort is not null then
+    insert into phxqueue.aborts (queue, source, sequence, target)
+    select queue, s.id, sequence, phxqueue.target_of(message) from phxqueue.sent
+    where source = s.number and sequence between first_row and newest_abort and action = 'abort';
+  end if;
+  -- Every copy of such a send carries the abort, so its message never begins.
+  for a in select * from phxqueue.attach_aborts(s, first_row, s.numbered_through, false) loop
+    update phxqueue.sent set carried_abort = a.options where source = s.number and sequence = a.row_sequence;
+  end loop;
+  return s;
+end $$;
+
+-- Returns the sends of a range, each with what the cluster must know about its row.
+create function phxqueue.sends_of(s phxqueue.sources, first_row bigint, last_row bigint, is_new boolean) returns json
+language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+declare
+  sequences bigint[] := '{}';
+  aborts json[] := '{}';
+begin
+  if not is_new then
+    select coalesce(array_agg(row_sequence), '{}'), array_agg(options) into sequences, aborts
+    from phxqueue.attach_aborts(s, first_row, last_row, true);
+  end if;
+  if first_row > s.lost_through and sequences = '{}' and not exists (
+    select from phxqueue.sent where source = s.number and sequence between first_row and last_row and carried_abort is not null
+  ) then
+    return (select json_agg(message order by sequence) from phxqueue.sent
+      where source = s.number and sequence between first_row and last_row);
+  end if;
+  return (
+    with known as (
+      select row_sequence, v.verdict, v.target, a.options
+      from phxqueue.verdicts_of(s, first_row, last_row) v full join unnest(sequences, aborts) as a(row_sequence, options) using (row_sequence)
+    ), annotated as materialized (
+      select r.sequence, r.message,
+        json_strip_nulls(json_build_object('verdict', k.verdict, 'target', k.target, 'created_at', to_char(r.created_at at time zone 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"'),
+          'may_have_run', nullif(k.verdict is null and r.sequence <= s.lost_through, false))) as facts,
+        case when r.carried_abort is null then k.options
+          when r.sequence <= s.lost_through and k.verdict is distinct from 'duplicate'
+            then phxqueue.with_fields(r.carried_abort, json_build_object('verdict', 'aborted_unstarted'))
+          else r.carried_abort end as options
+      from phxqueue.sent r left join known k on k.row_sequence = r.sequence
+      where r.source = s.number and r.sequence between first_row and last_row
+    )
+    select json_agg(phxqueue.with_fields(message, json_build_object('row',
+      phxqueue.with_fields(facts, case when options is not null then json_build_object('abort', options) end))) order by sequence)
+    from annotated);
+end $$;
+
+-- Lists the latest message ids of some outbox ids. Their index needs a bitmap scan.
+create function phxqueue.message_ids_of(name text, wanted text[]) returns table (outbox_id text, message_id text)
+language sql stable set enable_bitmapscan = on as $$
+  with batches as materialized (select * from phxqueue.message_ids where outbox_ids && wanted)
+  select distinct on (u.outbox_id) u.outbox_id, u.message_id
+  from batches b, unnest(b.outbox_ids, b.message_ids) as u(outbox_id, message_id)
+  where b.queue = name and u.outbox_id in (select unnest(wanted)) order by u.outbox_id, b.number desc
+$$;
+
+-- Returns the controls of a range, each with its first result and with the message id of its target.
+create function phxqueue.controls_of(s phxqueue.sources, first_row bigint, last_row bigint) returns json
+language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+begin
+  return (
+    with controls as materialized (
+      select r.sequence, r.message, r.created_at, v.verdict, v.target,
+        coalesce(v.target, (phxqueue.names_of(r.message)).outbox_id) as outbox_id
+      from phxqueue.sent r left join phxqueue.verdicts_of(s, first_row, last_row) v on v.row_sequence = r.sequence
+      where r.source = s.number and r.sequence between first_row and last_row
+    )
+    select json_agg(phxqueue.with_fields(message, json_strip_nulls(json_build_object('created_at', to_char(created_at at time zone 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"'),
+      'verdict', verdict, 'target', target, 'message_id', message_id))) order by sequence)
+    from controls left join phxqueue.message_ids_of(s.queue, array(select outbox_id from controls where outbox_id is not null))
+      using (outbox_id));
+end $$;
+
+-- Returns the next rows to send, and numbers new rows only if every numbered row is sent. It continues a source only
+-- in the source's epoch, and only from the number that the relay knows. Otherwise it starts a new source.
+-- The argument cluster has queue_id, incarnation and has_controls from the list of sources. It is null for an older relay.
+-- If only rows are left that need a newer cluster or relay, the result has just the field waits.
+create function phxqueue.next_rows(relay_id uuid, name text, known_source text, known_through bigint, rows_max integer, cluster json)
+returns json language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+declare
+  has_controls boolean := coalesce(cluster ->> 'has_controls' = 'true', false);
+  s phxqueue.sources;
+  may_number boolean := false;
+  is_new boolean := false;
+  places tid[];
+  batch record;
+begin
+  if exists (select from phxqueue.outbox where queue = name) then
+    perform from phxqueue.relay where holder = relay_id for update;
+    may_number := found;
+  end if;
+  select * into s from phxqueue.sources x where queue = name and sent_through < numbered_through and not is_set_aside
+    and (select max(sequence) from phxqueue.sent where source = x.number) > sent_through
+  order by number limit 1;
+  if not found then
+    if not may_number then return null; end if;
+    places := phxqueue.choose_rows(name, rows_max, has_controls);
+    if places = '{}' then
+      return (select json_build_object('waits', 'controls') from phxqueue.outbox where queue = name and (action is not null or blocks is not null) order by target limit 1);
+    end if;
+  end if;
+  -- The cluster must never see a number that a crash of the database can take back.
+  if current_setting('synchronous_commit') = 'off' then set local synchronous_commit = local; end if;
+  if s.number is not null then
+    -- An interrupted commit is visible before a synchronous standby has it. The commit of this write waits for both.
+    update phxqueue.sources set numbered_through = numbered_through where number = s.number;
+  else
+    select * into s from phxqueue.sources where queue = name order by number desc limit 1;
+    if (s.id, s.numbered_through, s.epoch, s.is_set_aside) is distinct from (known_source, known_through, phxqueue.epoch(), false) then
+      insert into phxqueue.sources (queue, epoch, queue_id, incarnation)
+      values (name, phxqueue.epoch(), cluster ->> 'queue_id', cluster ->> 'incarnation') returning * into s;
+    end if;
+    s := phxqueue.number_rows(s, places, has_controls);
+    is_new := true;
+  end if;
+  -- The numbers of one request are consecutive, so a batch ends at a row that was set aside. It has sends or controls.
+  select min(sequence) as first_row, max(sequence) as last_row, bool_or(is_control) as is_control,
+    min(sequence) filter (where is_control or carries_abort) as first_refused
+  into batch from (
+    select *, sum(bytes) over w as total, row_number() over w as place, sequence - first_value(sequence) over w + 1 as distance,
+      count(*) filter (where is_control) over w as controls
+    from (select sequence, bytes, action is not null as is_control, carried_abort is not null as carries_abort from phxqueue.sent
+      where source = s.number and sequence > s.sent_through order by sequence limit rows_max) unsent
+    window w as (order by sequence)
+  ) head where distance = place and total <= greatest(bytes, 4194304)
+    and (controls = 0 or (controls = place and place <= 100));
+  if batch.first_row is null then return null; end if;
+  if not has_controls and not is_new then
+    batch.first_refused := least(batch.first_refused,
+      (select min(row_sequence) from phxqueue.find_aborts(s, batch.first_row, batch.last_row, false)));
+    if cluster is not null then
+      batch.first_refused := least(batch.first_refused, (select min(row_sequence)
+        from phxqueue.verdicts_of(s, batch.first_row, batch.last_row) where right(verdict, 7) = '_stable'));
+    end if;
+    if batch.first_refused = batch.first_row then return json_build_object('waits', 'queue'); end if;
+    batch.last_row := least(batch.last_row, batch.first_refused - 1);
+  end if;
+  return json_build_object('source', s.number, 'id', s.id, 'previous', s.sent_through, 'first', batch.first_row,
+    'numbered_through', case when is_new then s.numbered_through end,
+    'has_more', batch.last_row < s.numbered_through,
+    case when batch.is_control then 'controls' else 'messages' end,
+    case when batch.is_control then phxqueue.controls_of(s, batch.first_row, batch.last_row)
+      when has_controls then phxqueue.sends_of(s, batch.first_row, batch.last_row, is_new)
+      else (select json_agg(message order by sequence) from phxqueue.sent
+        where source = s.number and sequence between batch.first_row and batch.last_row) end);
+end $$;
+
+-- Relays before release 0.8.0 call this one, and take every row of its result for a message.
+create or replace function phxqueue.next_batch(relay_id uuid, name text, known_source text, known_through bigint, rows_max integer)
+returns json language plpgsql as $$
+declare batch json := phxqueue.next_rows(relay_id, name, known_source, known_through, rows_max, null);
+begin
+  if not starts_with(batch::text, '{"waits"') then return batch; end if;
+  if batch ->> 'waits' = 'queue' then
+    raise object_not_in_prerequisite_state using message = format(
+      'the rows of queue "%s" wait behind an abort or a signal, which only a relay of release 0.8.0 or later can send', name);
+  end if;
+  return null;
+end $$;
+
+-- Records the results of a request, and confirms its rows if is_complete. It sets the controls aside that the cluster has
+-- refused, and returns a list of their codes and errors. A signal that is no longer timely has the code signal_late.
+create function phxqueue.record_results(relay_id uuid, source_number integer, previous bigint, first_row bigint, results json,
+  is_complete boolean)
+returns json language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+declare
+  s phxqueue.sources;
+  new_verdicts text[];
+  new_targets text[];
+  details text[];
+  last_row bigint;
+  problems json;
+begin
+  set local synchronous_commit = off;
+  select * into s from phxqueue.sources where number = source_number and sent_through = previous and not is_set_aside;
+  if not found then return '[]'; end if;
+  select array_agg(verdict), array_agg(target), array_agg(detail) into new_verdicts, new_targets, details
+  from json_to_recordset(phxqueue.quote_escapes(results)) as r(verdict text, target text, detail text);
+  last_row := first_row + cardinality(new_verdicts) - 1;
+  if (select action from phxqueue.sent where source = s.number and sequence = first_row) is not null then
+    -- The next relay repeats the request, and gets the same results.
+    perform from phxqueue.relay where holder = relay_id for update;
+    if not found then return '[]'; end if;
+    for place in 1..cardinality(new_verdicts) loop
+      continue when new_verdicts[place] is distinct from 'unknown_target';
+      if phxqueue.has_aborted_send(s.queue, (select id from phxqueue.sent where source = s.number and sequence = first_row + place - 1))
+        then new_verdicts[place] := 'aborted_unstarted';
+      end if;
+    end loop;
+    with judged as (
+      select first_row + place - 1 as sequence, verdict, target, detail
+      from unnest(new_verdicts, new_targets, details) with ordinality as u(verdict, target, detail, place)
+    ), kept as (
+      update phxqueue.aborts a set verdict = j.verdict,
+        target = case when j.verdict in ('aborted', 'aborted_unstarted') then coalesce(j.target, a.target) end
+      from judged j where a.queue = s.queue and a.source = s.id and a.sequence between first_row and last_row
+        and a.sequence = j.sequence and a.verdict is null and j.verdict is not null
+    ), taken as (
+      delete from phxqueue.sent r using judged j join (values ('unknown_target', 'message_not_found'), ('forbidden', 'abort_forbidden'), ('refused', 'conflict'))
+  as refusals(verdict, code) using (verdict)
+      where r.source = s.number and r.sequence between first_row and last_row and r.sequence = j.sequence
+      returning r.*, code, format('the %s of row %s had no effect: %s', r.action, r.id, coalesce(j.detail, j.verdict)) as error
+    ), set_aside as (
+      insert into phxqueue.failed (id, queue, message, created_at, action, code, error)
+      select id, queue, message, created_at, action, code, error from taken returning code, error
+    )
+    select json_agg(problem) into problems from (
+      select * from set_aside
+      union all
+      select 'signal_late', format('signal number %s of source %s was timely before the restore, but its wait has now timed out', j.sequence, s.id)
+      from judged j join phxqueue.verdicts_of(s, first_row, last_row) v on v.row_sequence = j.sequence
+      where v.verdict = 'timely' and j.verdict = 'late'
+    ) problem;
+  end if;
+  if array_remove(new_verdicts, null) <> '{}' then
+    insert into phxqueue.verdicts (queue, source, first_sequence, verdicts, targets)
+    values (s.queue, s.id, first_row, new_verdicts, case when array_remove(new_targets, null) <> '{}' then new_targets end);
+  end if;
+  if is_complete then perform phxqueue.confirm(s.number, previous, last_row); end if;
+  return coalesce(problems, '[]');
+end $$;
+
+-- Makes the rows after a number unsent again. It records and returns the problem if some of them have been deleted.
+create or replace function phxqueue.rewind(source_number integer, through bigint) returns text language sql as $$
+  with s as (
+    update phxqueue.sources set sent_through = least(sent_through, through), lost_through = numbered_through
+    where number = source_number and not is_set_aside returning *
+  )
+  insert into phxqueue.failed (id, queue, created_at, code, error)
+  select 0, queue, now(), 'no_longer_kept', format(
+    'queue "%s" lacks up to %s messages that it had confirmed%s, and the outbox has already deleted their rows',
+    queue, deleted_through - through, case when through = 0 then ', and perhaps earlier ones' end)
+  from s where deleted_through > through returning error
+$$;
+
+-- Sets some rows of a source aside whose queue was deleted. The rows that the queue had not confirmed return to the
+-- outbox instead. The first call that sets a row aside returns the error.
+create function phxqueue.set_source_aside(s phxqueue.sources) returns text language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+declare
+  problem text := format('queue "%s" was deleted after it had stored this row, and the new queue of that name does not get it', s.queue);
+  confirmed bigint := greatest(s.sent_through, s.lost_through);
+begin
+  if not s.is_set_aside then
+    update phxqueue.sources set is_set_aside = true, lost_through = confirmed, sent_through = 0 where number = s.number;
+    with taken as (delete from phxqueue.sent where source = s.number and sequence > confirmed returning *)
+    insert into phxqueue.outbox (id, queue, message, created_at, action, target)
+    select id, queue, message, created_at, action, case when action is not null then phxqueue.target_of(message) end from taken;
+  end if;
+  with taken as (
+    delete from phxqueue.sent where ctid = any(array(
+      select ctid from phxqueue.sent where source = s.number order by sequence limit 5000)) returning *
+  )
+  insert into phxqueue.failed (id, queue, message, created_at, action, carried_abort, source, sequence, code, error)
+  select id, queue, message, created_at, action, carried_abort, source, sequence, 'queue_deleted', problem from taken;
+  return case when found and not s.is_set_aside then problem end;
+end $$;
+
+-- Gives some rows of such a source their numbers back, because a restore has brought back their queue.
+create function phxqueue.take_source_back(s phxqueue.sources) returns void language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+begin
+  with taken as (
+    delete from phxqueue.failed where ctid = any(array(select ctid from phxqueue.failed
+      where queue = s.queue and code = 'queue_deleted' and source = s.number order by id limit 5000)) returning *
+  )
+  insert into phxqueue.sent (source, sequence, id, queue, message, bytes, created_at, action, carried_abort)
+  select source, sequence, id, queue, message, octet_length(message::text), created_at, action, carried_abort from taken;
+  if not found then
+    update phxqueue.sources set is_set_aside = false, sent_through = lost_through where number = s.number;
+  end if;
+end $$;
+
+-- Compares the sources of a queue with the cluster's list of them, to tell a deleted queue from a restore. The state in
+-- its result is ready, moved (begin the check again) or lease_lost. It writes nothing while both sides agree.
+create function phxqueue.match_sources(relay_id uuid, name text, listing json) returns json language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+declare
+  present record;
+  known text[];
+  s phxqueue.sources;
+  is_same_queue boolean;
+begin
+  select * into present from json_to_record(phxqueue.quote_escapes(listing)) as l(queue_id text, incarnation text, sources json);
+  known := array(select value ->> 'id' from json_array_elements(present.sources));
+  for s in select * from phxqueue.sources where queue = name and present.queue_id is not null order by number loop
+    is_same_queue := s.queue_id is null or s.queue_id = present.queue_id or s.id = any(known);
+    continue when case
+      when s.is_set_aside then not is_same_queue and (select max(sequence) from phxqueue.sent where source = s.number) is null
+      else (s.queue_id, s.incarnation) is not distinct from (present.queue_id, present.incarnation) end;
+    perform from phxqueue.relay where holder = relay_id for update;
+    if not found then return json_build_object('state', 'lease_lost'); end if;
+    if s.is_set_aside and is_same_queue then
+      perform phxqueue.take_source_back(s);
+      return json_build_object('state', 'moved');
+    elsif s.is_set_aside or (not is_same_queue and s.incarnation = present.incarnation) then
+      return json_build_object('state', 'moved', 'error', phxqueue.set_source_aside(s));
+    end if;
+    -- A lost cluster may have got any numbered row, also one that it has not confirmed.
+    update phxqueue.sources set queue_id = present.queue_id, incarnation = present.incarnation,
+      lost_through = case when incarnation <> present.incarnation then numbered_through else lost_through end
+    where number = s.number;
+  end loop;
+  return json_build_object('state', 'ready');
+end $$;
+
+-- Deletes some of what is known about the deleted rows of a queue, and returns whether more may be left.
+create function phxqueue.delete_verdicts(name text) returns boolean language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+declare
+  source_id text;
+  through bigint;
+  deleted integer;
+begin
+  source_id := '';
+  loop
+    select source into source_id from phxqueue.verdicts where queue = name and source > source_id order by source limit 1;
+    exit when not found;
+    through := coalesce((select deleted_through from phxqueue.sources where queue = name and id = source_id), 9007199254740991);
+    delete from phxqueue.verdicts where ctid = any(array(select ctid from phxqueue.verdicts
+      where queue = name and source = source_id and first_sequence <= through and first_sequence + cardinality(verdicts) - 1 <= through limit 5000));
+    get diagnostics deleted = row_count;
+    if deleted = 5000 then return true; end if;
+  end loop;
+  source_id := '';
+  loop
+    select source into source_id from phxqueue.aborts where queue = name and source > source_id order by source limit 1;
+    exit when not found;
+    through := coalesce((select deleted_through from phxqueue.sources where queue = name and id = source_id), 9007199254740991);
+    delete from phxqueue.aborts where ctid = any(array(select ctid from phxqueue.aborts
+      where queue = name and source = source_id and sequence <= through and sequence <= through limit 5000));
+    get diagnostics deleted = row_count;
+    if deleted = 5000 then return true; end if;
+  end loop;
+
+  source_id := '';
+  loop
+    select source into source_id from phxqueue.aborted_sends where queue = name and source > source_id order by source limit 1;
+    exit when not found;
+    through := coalesce((select deleted_through from phxqueue.sources where queue = name and id = source_id), 9007199254740991);
+    delete from phxqueue.aborted_sends where ctid = any(array(select ctid from phxqueue.aborted_sends
+      where queue = name and source = source_id and sequence <= through and sequence <= through limit 5000));
+    get diagnostics deleted = row_count;
+    if deleted = 5000 then return true; end if;
+  end loop;
+  return false;
+end $$;
+
+-- Returns the id and a name of this outbox, or null unless the role may use the tables that aborts and signals need.
+-- The first call chooses the id, because the installation must leave no rows.
+create function phxqueue.identify() returns json language plpgsql as $$
+begin
+  if exists (select from unnest('{identity,verdicts,aborts,aborted_sends,message_ids}'::text[]) as t(name),
+    unnest(array['select', 'insert', 'update', 'delete']) as p(privilege)
+    where has_table_privilege(to_regclass('phxqueue.' || name), privilege) is not true) then return null;
+  end if;
+  if not exists (select from phxqueue.identity) then insert into phxqueue.identity default values on conflict do nothing; end if;
+  return (select json_build_object('id', id, 'name', left(format('%s on %s port %s', current_database(),
+    coalesce(host(inet_server_addr()), 'localhost'), current_setting('port')), 200)) from phxqueue.identity);
+end $$;
+
+-- Lists the queues that have an unsent row from before a time.
+create function phxqueue.queues_behind(moment timestamptz) returns setof text language sql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+  select name from phxqueue.queues_with_rows() as name
+  where (select id from phxqueue.outbox where queue = name and created_at <= moment order by id limit 1) is not null
+  union
+  select queue from phxqueue.sources s where not is_set_aside and (select sequence from phxqueue.sent
+    where source = s.number and sequence > s.sent_through and created_at <= moment order by sequence limit 1) is not null
+$$;
+
+grant execute on function phxqueue.quote_escapes, phxqueue.decode_escapes, phxqueue.with_fields, phxqueue.names_of, phxqueue.target_of, phxqueue.add_control, phxqueue.abort, phxqueue.signal, phxqueue.hold_lease(uuid, integer), phxqueue.verdicts_of, phxqueue.abort_for, phxqueue.find_aborts, phxqueue.attach_aborts, phxqueue.has_aborted_send, phxqueue.choose_with_controls, phxqueue.choose_without_controls, phxqueue.choose_rows, phxqueue.number_rows, phxqueue.sends_of, phxqueue.message_ids_of, phxqueue.controls_of, phxqueue.next_rows, phxqueue.record_results, phxqueue.set_source_aside, phxqueue.take_source_back, phxqueue.match_sources, phxqueue.delete_verdicts, phxqueue.identify, phxqueue.queues_behind,
+  phxqueue.queues_with_rows, phxqueue.fail_unreadable to public;
+
+declare statement text;
+begin
+  for statement in
+    select format('grant %s on phxqueue.identity to %s', privilege_type,
+      case when grantee = 0 then 'public' else grantee::regrole::text end)
+    from pg_class, aclexplode(relacl) where oid = 'phxqueue.sent'::regclass
+  loop execute statement; end loop;
+end;
+
+declare statement text;
+begin
+  for statement in
+    select format('grant %s on phxqueue.verdicts to %s', privilege_type,
+      case when grantee = 0 then 'public' else grantee::regrole::text end)
+    from pg_class, aclexplode(relacl) where oid = 'phxqueue.sent'::regclass
+  loop execute statement; end loop;
+end;
+
+declare statement text;
+begin
+  for statement in
+    select format('grant %s on phxqueue.aborts to %s', privilege_type,
+      case when grantee = 0 then 'public' else grantee::regrole::text end)
+    from pg_class, aclexplode(relacl) where oid = 'phxqueue.sent'::regclass
+  loop execute statement; end loop;
+end;
+
+declare statement text;
+begin
+  for statement in
+    select format('grant %s on phxqueue.aborted_sends to %s', privilege_type,
+      case when grantee = 0 then 'public' else grantee::regrole::text end)
+    from pg_class, aclexplode(relacl) where oid = 'phxqueue.sent'::regclass
+  loop execute statement; end loop;
+end;
 
 declare
   schema_id oid := 'phxqueue'::regnamespace;
@@ -952,13 +1662,13 @@ declare
 begin
   for object in
     select 'table ' || oid::regclass from pg_class
-    where relnamespace = schema_id and relkind in ('r', 'v', 'S') and relowner <> owner_id and relname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,hold_lease,waiting_queues,epoch,next_batch,confirm,rewind,fail_row,fail_queue,delete_sent,delete_sources,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,fail_unreadable,retry,inbox_cleaned_at,clean_inbox,claim,version}')
+    where relnamespace = schema_id and relkind in ('r', 'v', 'S') and relowner <> owner_id and relname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,epoch,confirm,delete_sent,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,inbox_cleaned_at,clean_inbox,claim,identity,verdicts,aborts,aborted_sends,quote_escapes,decode_escapes,with_fields,names_of,target_of,older_relay,add_control,abort,signal,hold_lease,queues_with_rows,waiting_queues,fail_row,fail_queue,fail_unreadable,delete_sources,retry,verdicts_of,abort_for,find_aborts,attach_aborts,has_aborted_send,choose_with_controls,choose_without_controls,choose_rows,number_rows,sends_of,message_ids_of,controls_of,next_rows,next_batch,record_results,rewind,set_source_aside,take_source_back,match_sources,delete_verdicts,identify,queues_behind,version}')
     union all
     select 'function ' || oid::regprocedure from pg_proc
-    where pronamespace = schema_id and proowner <> owner_id and proname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,hold_lease,waiting_queues,epoch,next_batch,confirm,rewind,fail_row,fail_queue,delete_sent,delete_sources,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,fail_unreadable,retry,inbox_cleaned_at,clean_inbox,claim,version}')
+    where pronamespace = schema_id and proowner <> owner_id and proname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,epoch,confirm,delete_sent,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,inbox_cleaned_at,clean_inbox,claim,identity,verdicts,aborts,aborted_sends,quote_escapes,decode_escapes,with_fields,names_of,target_of,older_relay,add_control,abort,signal,hold_lease,queues_with_rows,waiting_queues,fail_row,fail_queue,fail_unreadable,delete_sources,retry,verdicts_of,abort_for,find_aborts,attach_aborts,has_aborted_send,choose_with_controls,choose_without_controls,choose_rows,number_rows,sends_of,message_ids_of,controls_of,next_rows,next_batch,record_results,rewind,set_source_aside,take_source_back,match_sources,delete_verdicts,identify,queues_behind,version}')
     union all
     select 'domain ' || oid::regtype from pg_type
-    where typnamespace = schema_id and typtype = 'd' and typowner <> owner_id and typname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,hold_lease,waiting_queues,epoch,next_batch,confirm,rewind,fail_row,fail_queue,delete_sent,delete_sources,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,fail_unreadable,retry,inbox_cleaned_at,clean_inbox,claim,version}')
+    where typnamespace = schema_id and typtype = 'd' and typowner <> owner_id and typname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,epoch,confirm,delete_sent,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,inbox_cleaned_at,clean_inbox,claim,identity,verdicts,aborts,aborted_sends,quote_escapes,decode_escapes,with_fields,names_of,target_of,older_relay,add_control,abort,signal,hold_lease,queues_with_rows,waiting_queues,fail_row,fail_queue,fail_unreadable,delete_sources,retry,verdicts_of,abort_for,find_aborts,attach_aborts,has_aborted_send,choose_with_controls,choose_without_controls,choose_rows,number_rows,sends_of,message_ids_of,controls_of,next_rows,next_batch,record_results,rewind,set_source_aside,take_source_back,match_sources,delete_verdicts,identify,queues_behind,version}')
   loop
     exit when not pg_has_role(owner_id, 'usage');
     execute format('alter %s owner to %s', object, owner_id::regrole);
