@@ -45,15 +45,17 @@ export function sourceRowId(to: Destination, source: string, sequence: number, c
   return derive('source', to, source, sequence, ...partsOf(content));
 }
 
-/** Identifies the message at `index` among those that an ack or a `continueAsNew` sends. */
-export function followUpId(
-  to: Destination,
-  { root, group }: Sender,
-  continuations: number,
-  index: number,
-  content: Content,
-): string {
-  return derive('follow-up', to, root, group, continuations, index, ...partsOf(content));
+/** The place of a follow-up among all that one message sends. */
+export interface FollowUpPlace {
+  readonly cause: 'ack' | 'continue';
+  /** How often the sender's workflow had continued as new. */
+  readonly continuations: number;
+  readonly index: number;
+}
+
+/** Identifies a message that an ack or a `continueAsNew` sends. */
+export function followUpId(to: Destination, { root, group }: Sender, place: FollowUpPlace, content: Content): string {
+  return derive('follow-up', to, root, group, place.cause, place.continuations, place.index, ...partsOf(content));
 }
 
 /** Identifies the run of a schedule at one of its times. A schedule that was declared again may have other content. */

@@ -25,6 +25,8 @@ export const KIND_HEADER = 'phxqueue-kind';
 export const OUTBOX_ID_HEADER = 'outbox-id';
 /** The ids of the sources of an outbox's relay begin with this. */
 export const OUTBOX_SOURCE_PREFIX = 'outbox-';
+/** The ids of the sources with which an inbox sends follow-ups begin with this. */
+export const INBOX_SOURCE_PREFIX = 'phxqueue-inbox-';
 /** An `outboxId` is a UUID of version 4, while a message id has version 8. */
 export const OUTBOX_ID: RegExp = /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12}$/;
 

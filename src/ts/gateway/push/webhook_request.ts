@@ -5,14 +5,16 @@ import { KIND_HEADER } from '../../common/queue_api/message_fields.js';
 import { packageVersion } from '../../common/version.js';
 import type { PushAssignment, PushSettings } from '../../protocol/messages.js';
 import { replacedSecretsOf, signingKeyOf } from '../../protocol/queues/push.js';
+import { type KeyedMessage, keysOf } from '../../store_client/queues/delivery_keys.js';
 import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
 
 /** The parts of a message that a request depends on. */
 export type PushedMessage = Pick<ReceivedMessage, 'id' | 'key' | 'body' | 'attempt' | 'first_received_at_ms'> &
-  Partial<Pick<ReceivedMessage, 'headers'>>;
+  Partial<Pick<ReceivedMessage, 'headers'> & KeyedMessage>;
 
 /** Builds the headers for the messages of one group. */
 export class WebhookHeaders {
+  readonly #group: string;
   readonly #group_id: number;
   /** Names and values in turn. */
   readonly #constant: readonly string[];
@@ -31,6 +33,7 @@ export class WebhookHeaders {
       ['phxqueue-group', group],
     ]);
     const keyOf = (text: string): KeyObject => createSecretKey(signingKeyOf(text));
+    this.#group = group;
     this.#group_id = group_id;
     this.#constant = [...constant].flat();
     this.#keys = [
@@ -40,9 +43,9 @@ export class WebhookHeaders {
   }
 
   /** Returns the names and values, in turn, for a request that is sent at `now_ms`. */
-  of({ id, key, body, attempt, first_received_at_ms, headers: own = [] }: PushedMessage, now_ms: number): string[] {
-    // The time of the first delivery stays through retries, and a replay or a redrive resets it.
-    const webhook_id = `msg_${id}_${this.#group_id}_${first_received_at_ms.toString(36)}`;
+  of(message: PushedMessage, now_ms: number): string[] {
+    const { id, key, body, attempt, headers: own = [] } = message;
+    const webhook_id = this.#idOf(message);
     const timestamp = String(Math.floor(now_ms / 1_000));
     const signed = `${webhook_id}.${timestamp}.`;
     const signatures = this.#keys
@@ -63,5 +66,13 @@ export class WebhookHeaders {
     if (kind !== undefined && kind.length <= KEY_BYTES_MAX)
       headers.push(KIND_HEADER, encodeURIComponent(Buffer.from(kind).toString()));
     return headers;
+  }
+
+  #idOf(message: PushedMessage): string {
+    const { id, first_received_at_ms, has_stable_key = false, work_id = '', renewal = 0, steps = [] } = message;
+    if (has_stable_key || renewal !== 0)
+      return `msg_${keysOf({ id, has_stable_key, work_id, renewal, steps }, this.#group).idempotency_key}`;
+    // The time of the first delivery stays through retries, and a replay or a redrive resets it.
+    return `msg_${id}_${this.#group_id}_${first_received_at_ms.toString(36)}`;
   }
 }

@@ -6,7 +6,7 @@ import { ACK_RECORDS, OUTCOMES, type Outcomes, SEND_RECORDS } from '../../common
 import type { FramePart } from '../../common/stream/stream_versions.js';
 import { mapInTurns } from '../../common/throttling/turn_budget.js';
 import { PhxError } from '../../errors.js';
-import { encodeInParts } from '../../protocol/messages.js';
+import { encodeInParts, type LeasedMessage } from '../../protocol/messages.js';
 import { CheckedRecord, hasOnlyClientFields } from '../../protocol/queues/checked_record.js';
 import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX, DEFAULT_PRIORITY, QUEUE_ERRORS } from '../../protocol/queues/limits.js';
@@ -134,7 +134,7 @@ export function ackOnHandle(
 
 /**
  * Returns the reply that has the leased messages in their stored form. Returns undefined if one of them needs the
- * ordinary form, because it has steps, an origin or a parent, or belongs to a pub, or if the client cannot read
+ * ordinary form, because it has steps, new keys, an origin or a parent, or belongs to a pub, or if the client cannot read
  * records of several partitions. `known` is a handle that the client has.
  */
 export function recordsReply(
@@ -147,7 +147,7 @@ export function recordsReply(
   const { target, indexes, reply } = leases;
   const { messages, lease_ms } = reply;
   if (target.queue.pub_id !== 0 || (indexes && !exchange.part.reads_partitions)) return undefined;
-  if (!messages.every(({ message, steps }) => steps.length === 0 && hasOnlyClientFields(message))) return undefined;
+  if (!messages.every(fitsRecord)) return undefined;
   releaseIfUndelivered(call, leases, input);
   exchange.delivers = { count: messages.length };
   // Other replies may have used up the share meanwhile. This check saves building a reply that would be refused.
@@ -156,6 +156,10 @@ export function recordsReply(
   const records = messages.map(({ message }) => message);
   const payload = toPayload(encodeInParts('LeaseResponse', { messages, lease_ms }, records));
   return new HandleReply(payload, handle, handle.number === known, leases);
+}
+
+function fitsRecord({ message, steps, renewal }: LeasedMessage): boolean {
+  return steps.length === 0 && renewal === 0 && hasOnlyClientFields(message);
 }
 
 /** A reply may wait for a slow reader, so it must not keep much more memory alive than its own size, which is counted. */

@@ -58,11 +58,18 @@ function hasOutboxId(message: QueueMessage): boolean {
 }
 
 /** Returns the record of a new message. With `marks_outbox_copy`, a header `outbox-id` counts as copied. */
-export function newRecord(message: QueueMessage, sent_at_ms: number, marks_outbox_copy = false): Uint8Array {
-  if (marks_outbox_copy && hasOutboxId(message))
-    return encode('QueueMessage', { is_outbox_copy: true, ...storedCopy(message, sent_at_ms) });
-  const stamped = message instanceof CheckedRecord ? message.stamp(sent_at_ms) : undefined;
-  return stamped ?? encode('QueueMessage', storedCopy(message, sent_at_ms));
+export function newRecord(
+  message: QueueMessage,
+  sent_at_ms: number,
+  marks_outbox_copy = false,
+  identity?: StoredIdentity,
+): Uint8Array {
+  const is_outbox_copy = marks_outbox_copy && hasOutboxId(message);
+  const is_stamped = message instanceof CheckedRecord && !is_outbox_copy && !identity?.work_id;
+  const stamped = is_stamped ? message.stamp(sent_at_ms, identity !== undefined) : undefined;
+  if (stamped !== undefined) return stamped;
+  const copy = storedCopy(message, sent_at_ms);
+  return encode('QueueMessage', is_outbox_copy || identity ? { is_outbox_copy, ...identity, ...copy } : copy);
 }
 
 /** The content of the record of a new message. */

@@ -60,7 +60,10 @@ export async function bindSends(
       const target = targets.get(queue);
       if (target instanceof QueueError) return target;
       number += 1;
-      if (target !== undefined) bound.push(toForwarded(target, partitionOf(target, message, 0n, number), message));
+      if (target === undefined) continue;
+      const forwarded = toForwarded(target, partitionOf(target, message, 0n, number), message);
+      forwarded.has_stable_keys = target.settings?.stable_keys === true;
+      bound.push(forwarded);
     }
     return bound;
   });
@@ -72,7 +75,7 @@ export function toForwarded(
   partition: number,
   message: OutgoingMessage,
 ): ForwardedMessage {
-  return { queue_uid, queue: name, partition, record: encode('QueueMessage', message) };
+  return { queue_uid, queue: name, partition, record: encode('QueueMessage', message), has_stable_keys: false };
 }
 
 /** The error of an ack for whose messages its partition has no room. */

@@ -12,6 +12,7 @@ import { mapRecords } from '../../protocol/queues/many_headers.js';
 import { readLeased, readStored, type StoredContent, type StoredIdentity } from '../../protocol/queues/message.js';
 import { checkReceiver } from '../../protocol/queues/push.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
+import { undeclaredError } from '../../protocol/queues/stable_keys.js';
 import type { RpcClient } from '../../rpc/client/client.js';
 import type { CatalogClient, GroupOfQueue } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
@@ -162,7 +163,7 @@ export interface ReceivedMessage extends Message, StoredIdentity {
 
 /** How long an aborted receive looks for leases that it may have taken. It is short, because its caller waits. */
 const ABORTED_LOOK_UP_MS = 1_000;
-/** The time limit of the call that asks a store for its feature level. */
+/** The time limit of a call that asks a store for its feature level, or the catalog for a setting. */
 const LEVEL_CHECK_MS = 1_000;
 /** A master asks for a confirmation if a worker has waited this long. */
 export const CONFIRMED_WAIT_MS = 2;
@@ -333,6 +334,8 @@ export class Receiver {
     let is_in_doubt = Boolean(options.request_id) && options.repeated !== false;
     let leased = is_in_doubt && !has_one_partition ? await this.#leaser.findEarlier(target, request, options) : [];
     is_in_doubt &&= has_one_partition;
+    if (!has_one_partition && leased.length === 0 && !options.stable_keys && target.queue.settings?.stable_keys)
+      await this.#refuseUndeclared(target.queue, options);
     if (options.wait_ms === undefined || options.wait_ms === 0) {
       return leased.length > 0 ? leased : this.#leaser.leaseFromAny(target, request, options);
     }
@@ -361,6 +364,12 @@ export class Receiver {
       reported = moved_to;
     }
     return leased;
+  }
+
+  /** With several partitions, a receive asks only those that have messages, so no store may be there to refuse it. */
+  async #refuseUndeclared(cached: QueueEntry, { signal }: CallOptions): Promise<void> {
+    const queue = await this.#catalog.getQueue(cached.name, { signal, timeout_ms: LEVEL_CHECK_MS }).catch(() => cached);
+    if (queue.settings?.stable_keys) throw undeclaredError(queue.name);
   }
 
   /**

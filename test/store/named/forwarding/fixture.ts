@@ -5,7 +5,7 @@ import type { Leased, TestQueue } from '../replicated/leases/fixture.js';
 
 /** A message for another queue. Replicas never decode a record, so the body alone serves as one. */
 export function forwarded(body: string, queue_uid = 7, partition = 0): ForwardedMessage {
-  return { queue_uid, queue: `queue${queue_uid}`, partition, record: Buffer.from(body) };
+  return { queue_uid, queue: `queue${queue_uid}`, partition, record: Buffer.from(body), has_stable_keys: false };
 }
 
 /** Acknowledges leases, each with its own list of sends. */

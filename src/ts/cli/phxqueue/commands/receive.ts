@@ -1,9 +1,11 @@
 /** `phxqueue receive`: prints messages, and acknowledges each only after its output has been written. */
+
 import { hostname } from 'node:os';
 import { type Command, Option } from 'commander';
 import { errorMessage } from '../../../errors.js';
 import { asPhxQueueError, fromProblem, type Problem } from '../../../sdk/errors.js';
 import { cancelReceive } from '../../../sdk/lost_deliveries.js';
+import { StableKeysDeclaration } from '../../../sdk/stable_keys.js';
 import { pause } from '../../../sdk/waiting.js';
 import type { ResultJson } from '../../../sdk/wire.js';
 import { formatCount } from '../../table.js';
@@ -82,6 +84,7 @@ async function receive(api: Api, queue: string, options: ReceiveOptions, signal:
   const idle_ms_max = follow ? Number.POSITIVE_INFINITY : (options.wait ?? 0);
   const path = queuePath(queue, 'receive');
   const worker = `cli-${hostname()}-${process.pid}`;
+  const declaration = new StableKeysDeclaration();
   let total = 0;
   let until_ms = performance.now() + idle_ms_max;
   // Only a server that has answered is awaited in an outage, so the first poll of --follow is short.
@@ -89,13 +92,7 @@ async function receive(api: Api, queue: string, options: ReceiveOptions, signal:
     const max = Math.min(total_max - total, LEASED_MESSAGES_MAX);
     const wait_ms = Math.max(0, Math.min(Math.ceil(until_ms - performance.now()), poll_ms));
     const body = { group, max, per_key: max, wait_ms, lease_ms, worker, request_id: crypto.randomUUID() };
-    const received = await api
-      .request<Received>('POST', path, { body, signal, waitMs: wait_ms, repeatable: true })
-      .catch(async (error: unknown) => {
-        const lost = await findLost(api, path, body, error);
-        if (signal.aborted || lost.messages.length > 0) return lost;
-        throw error;
-      });
+    const received = await declaration.run((fields) => receiveOnce(api, path, { ...fields, ...body }, signal));
     const { messages } = received;
     if (messages.length === 0 && performance.now() >= until_ms) break;
     if (messages.length === 0) continue;
@@ -103,6 +100,16 @@ async function receive(api: Api, queue: string, options: ReceiveOptions, signal:
     until_ms = performance.now() + idle_ms_max;
   }
   if (total === 0 && !signal.aborted) printError('No message is ready. Add --wait 30s or --follow to wait for one.');
+}
+
+async function receiveOnce(api: Api, path: string, body: { wait_ms: number }, signal: AbortSignal): Promise<Received> {
+  try {
+    return await api.request<Received>('POST', path, { body, signal, waitMs: body.wait_ms, repeatable: true });
+  } catch (error) {
+    const lost = await findLost(api, path, body, error);
+    if (signal.aborted || lost.messages.length > 0) return lost;
+    throw error;
+  }
 }
 
 /** A reply may have been in flight when the request failed or was stopped. Cancelling the request returns its leases. */

@@ -84,7 +84,9 @@ export class QueueCalls {
   /** Resolves to the receipts of the delivery with this id, or to undefined after a failure. It leases nothing new. */
   async lookUp(request_id: string, lease_ms: number): Promise<string[] | undefined> {
     const [turn, { group, name }] = [this.#turn, this.#facts];
-    const reply = await this.#post('receive', { group, worker: name, request_id, cancel: true }, lease_ms);
+    const body = { group, worker: name, request_id, cancel: true };
+    let reply = await this.#post('receive', body, lease_ms);
+    if (reply?.field === 'stable_keys') reply = await this.#post('receive', { stable_keys: true, ...body }, lease_ms);
     // Releases before 0.5.0 refuse `cancel`.
     const messages: Reply['messages'] = reply?.retryable === false ? [] : reply?.messages;
     const receipts = Array.isArray(messages) ? messages.map((message) => String(message?.receipt)) : undefined;

@@ -22,7 +22,13 @@ import { startMaster } from '../fixture.js';
 
 const DRAINING_SENDS_MAX = 100;
 const recordOf = (bytes: number) => encode('QueueMessage', { body: Buffer.alloc(bytes) });
-const SEND: ForwardedMessage = { queue_uid: 7, queue: 'emails', partition: 0, record: recordOf(100) };
+const SEND: ForwardedMessage = {
+  queue_uid: 7,
+  queue: 'emails',
+  partition: 0,
+  record: recordOf(100),
+  has_stable_keys: false,
+};
 const copies = (length: number, send = SEND) => Array.from({ length }, () => send);
 const settlementOf = (...ids: number[]) => ({ action: SettleAction.ACK, ids, leases: ids, duration_ms: -1 });
 

@@ -38,6 +38,7 @@ import { awaitsLateAck } from '../../replicated/leases/settle.js';
 import type { Handlers } from '../../service.js';
 import type { Forwarder } from '../background/forwarder.js';
 import { admitInPartition } from '../change_admission.js';
+import { needsFollowUpIds, withFollowUpIds } from '../identities.js';
 
 /** The size of the largest valid message as a record, with room to spare. A larger record is not decoded. */
 const RECORD_BYTES_MAX = 1_200 * 1024;
@@ -51,6 +52,7 @@ export type WaitingSendMethod = 'ListWaitingSends' | 'DropWaitingSends';
 /** Replicates a checked settlement together with the messages of its request. */
 export async function proposeAckWithSends(
   context: QueueContext,
+  reader: RecordReader,
   target: QueueTarget,
   settlement: Init<Settlement>,
   request: Pick<SettleRequest, 'send_counts' | 'sends' | 'refused_by_client'>,
@@ -61,6 +63,11 @@ export async function proposeAckWithSends(
   checkSends(request, ids.length, context.now(paxos_group).wall_ms);
   checkBatch(request.refused_by_client.length);
   context.checkFeature(paxos_group, 'follow_ups');
+  let sends = sendsOfEachAck(request);
+  if (needsFollowUpIds(context.partition(target), request.sends)) {
+    const follow_ups = sends.map((each, at) => ({ id: ids[at] ?? 0, sends: each }));
+    sends = await withFollowUpIds(reader, context.partition(target), target.group_id, 'ack', follow_ups);
+  }
   const partition = context.partition(target);
   const group = partition.group(target.group_id);
   const { unsettled } = group;
@@ -69,7 +76,6 @@ export async function proposeAckWithSends(
   const has_memory = partition.waiting_sends.count < DRAINING_SENDS_MAX || context.memory.hasRoom(partition);
   const isOpen = (index: number): boolean =>
     unsettled.get(ids[index] ?? 0)?.lease === leases[index] || awaitsLateAck(group, leases[index] ?? 0);
-  const sends = sendsOfEachAck(request);
   // The replicas check again. This check keeps the bodies of refused and repeated acks out of the log.
   const left_out = [...sends.keys()].filter((index) => {
     const messages = sends[index] ?? [];

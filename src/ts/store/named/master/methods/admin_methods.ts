@@ -38,6 +38,7 @@ import { resetTime } from './reset_time.js';
 import type { SourceMethod } from './source_methods.js';
 import { cursorStats, holdStats, partitionStats } from './stats.js';
 import { listTenants, purgeMatching } from './tenants.js';
+import type { Watches } from './watches.js';
 
 type AdminMethod = Exclude<
   keyof Handlers,
@@ -69,7 +70,11 @@ type AdminMethod = Exclude<
 >;
 
 /** Builds the handlers of these methods. */
-export function adminMethods(context: QueueContext, reader: RecordReader): Pick<Handlers, AdminMethod> {
+export function adminMethods(
+  context: QueueContext,
+  reader: RecordReader,
+  watches: Watches,
+): Pick<Handlers, AdminMethod> {
   return {
     ResetTime: (target, request) => resetTime(context, reader, target, request),
     async InstallPartition(target, request) {
@@ -81,7 +86,9 @@ export function adminMethods(context: QueueContext, reader: RecordReader): Pick<
       // The catalog's store may reach a level first. An older replica here would leave this field out of its state.
       if (!context.hasFeature(context.paxosGroupOf(target), 'holds'))
         for (const group of config?.queue?.groups ?? []) group.resume_count = 0;
+      const lacked_stable_keys = context.find(target)?.settings.stable_keys === false;
       await installPlaced(context, target, request);
+      if (lacked_stable_keys && context.find(target)?.settings.stable_keys) watches.interrupt(target);
       return {};
     },
     GetRoom(target, { groups }) {

@@ -18,7 +18,13 @@ import {
 import { checkArgument, checkInteger, hasReason, QueueError } from '../../../../protocol/queues/errors.js';
 import { checkBatch, checkKey, DEFAULT_PRIORITY } from '../../../../protocol/queues/limits.js';
 import { hasManyHeaders } from '../../../../protocol/queues/many_headers.js';
-import { checkMessage, forwardedCopy, newestFeatureOf, newRecord } from '../../../../protocol/queues/message.js';
+import {
+  checkMessage,
+  forwardedCopy,
+  newestFeatureOf,
+  newRecord,
+  type StoredIdentity,
+} from '../../../../protocol/queues/message.js';
 import { kindOfRecord } from '../../../../protocol/queues/record_kind.js';
 import { DELAY_S_MAX, isFifo } from '../../../../protocol/queues/settings.js';
 import { RetCode } from '../../../../protocol/ret_code.js';
@@ -29,6 +35,7 @@ import { digestOf, digestText, kindHash } from '../../replicated/leases/digests.
 import { laneOf, scopedKeyHash, tenantHash } from '../../replicated/leases/lanes/lane.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { freedBy } from '../../replicated/leases/replacements.js';
+import { identityOfSent } from '../identities.js';
 import type { ShareBalancer } from '../shares/balancer.js';
 import { plainWork, workOf } from './send_throttle.js';
 import { checkDurableSource } from './source_methods.js';
@@ -90,8 +97,9 @@ export class Sending {
     return (message, index) => {
       const sequence = sequences[index] ?? 0;
       if (message.parent !== undefined) checkChild(this.#context, partition, message.parent, waiting_source);
-      if (source === '') return prepareNew(partition, message, sequence, wall_ms, marks_outbox_copy);
-      return prepare(partition, forwardedCopy(message, message.origin, wall_ms), sequence);
+      const identity = identityOfSent(partition, request, message, sequence);
+      if (source === '') return prepareNew(partition, message, sequence, wall_ms, marks_outbox_copy, identity);
+      return prepare(partition, { ...identity, ...forwardedCopy(message, message.origin, wall_ms) }, sequence);
     };
   }
 
@@ -263,11 +271,12 @@ export function prepareNew(
   sequence: number,
   wall_ms: number,
   marks_outbox_copy: boolean,
+  identity?: StoredIdentity,
 ): SentMessage {
   const { dedup_id, dedup_mode, deliver_at_ms } = message;
   const { settings } = partition;
   checkArgument(deliver_at_ms <= wall_ms + DELAY_MS_MAX, TOO_LATE);
-  const prepared = prepare(partition, message, sequence, newRecord(message, wall_ms, marks_outbox_copy));
+  const prepared = prepare(partition, message, sequence, newRecord(message, wall_ms, marks_outbox_copy, identity));
   const delay_ms = message.delay_ms < 0 ? settings.delay_ms : message.delay_ms;
   prepared.due_ms = deliver_at_ms || (delay_ms === 0 ? 0 : wall_ms + delay_ms);
   if (message.key !== '' && message.delay_ms < 0 && deliver_at_ms === 0 && isFifo(partition.queue.name)) {

@@ -5,6 +5,7 @@ import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.
 import { checkBatch, LEASE_MS_MAX } from '../../../../protocol/queues/limits.js';
 import { SettleAction } from '../../../../protocol/queues/methods.js';
 import type { QueueContext } from '../../context.js';
+import type { RecordReader } from '../../record_reader.js';
 import { tenantOf } from '../../replicated/leases/lanes/lane.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import { backoffMs } from '../../replicated/leases/settle.js';
@@ -16,10 +17,12 @@ import type { Watches } from './watches.js';
 /** The master's entry point for acks, nacks, extensions and releases. Every transport ends here. */
 export class Settling {
   readonly #context: QueueContext;
+  readonly #reader: RecordReader;
   readonly #watches: Watches;
 
-  constructor(context: QueueContext, watches: Watches) {
+  constructor(context: QueueContext, reader: RecordReader, watches: Watches) {
     this.#context = context;
+    this.#reader = reader;
     this.#watches = watches;
   }
 
@@ -83,7 +86,7 @@ export class Settling {
           .settling(ids, leases, this.#context.now(this.#context.paxosGroupOf(target)).wall_ms)
       : undefined;
     if (has_sends) {
-      return proposeAckWithSends(this.#context, target, command.settlement, request).then((response) => {
+      return proposeAckWithSends(this.#context, this.#reader, target, command.settlement, request).then((response) => {
         onAnswered?.(response.applied ?? []);
         return response;
       });

@@ -225,6 +225,13 @@ export class Watches {
     for (const line of this.#lines.get(queue_uid)?.values() ?? []) this.#serve(line);
   }
 
+  /** Makes the waiters of a partition ask it for leases, so that it can refuse them. */
+  interrupt({ queue_uid, queue_id }: QueueTarget): void {
+    const waiters = [...(this.#lines.get(queue_uid)?.values() ?? [])].flatMap((line) => line.waiters);
+    for (const { queue_ids, wait, answer } of waiters)
+      if (queue_ids.includes(queue_id)) answer(queue_ids.map((each) => Number(wait === null && each === queue_id)));
+  }
+
   /** Checks all waiters again, after this replica has gained or lost some partitions. */
   recheck(): void {
     for (const queue_uid of this.#lines.keys()) this.changed(queue_uid);

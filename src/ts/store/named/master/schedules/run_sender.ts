@@ -1,3 +1,4 @@
+import { scheduleRunId } from '../../../../common/queue_api/identity.js';
 import { uinOfKey } from '../../../../protocol/hash.js';
 import {
   type ChangeRecord,
@@ -20,6 +21,7 @@ import type { GroupPartitions } from '../../replicated/leases/state.js';
 import { checkScheduleCommand } from '../../replicated/schedules/apply.js';
 import { hasUnsettledMessage, lastOutcome } from '../../replicated/schedules/last_messages.js';
 import type { Schedule } from '../../replicated/schedules/state.js';
+import { contentOf, getsStableKey } from '../identities.js';
 import { prepareNew, proposeSend } from '../methods/send.js';
 import type { ShareBalancer } from '../shares/balancer.js';
 import type { PlannedRun } from './plan.js';
@@ -116,6 +118,9 @@ export class RunSender {
       command.run.sent_ms,
       context.hasFeature(context.paxosGroupOf(partition), 'job_options'),
     );
+    // A run outside of the schedule's times is new work each time, like a direct send.
+    if (command.run.due_ms !== 0 && getsStableKey(partition, message))
+      message.work_id = scheduleRunId(partition.queue, schedule.name, command.run.sent_ms, contentOf(message));
     const index = Number(
       uinOfKey(message.tenant || message.key || schedule.name) % BigInt(partition.settings.partitions),
     );
@@ -154,7 +159,8 @@ export class RunSender {
 
   #sendCommand(partition: Partition, message: QueueMessage, schedule?: ScheduleCommand): SendCommand {
     const marks_outbox_copy = this.#context.hasFeature(this.#context.paxosGroupOf(partition), 'outbox_copies');
-    const messages = [prepareNew(partition, message, 0, this.#wallMs(partition), marks_outbox_copy)];
+    const identity = getsStableKey(partition, message) ? { has_stable_key: true, work_id: message.work_id } : undefined;
+    const messages = [prepareNew(partition, message, 0, this.#wallMs(partition), marks_outbox_copy, identity)];
     return { ...PLAIN_SEND, messages, schedule };
   }
 

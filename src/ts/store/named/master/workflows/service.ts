@@ -46,7 +46,7 @@ export class WorkflowService {
     this.handlers = {
       RecordStep: (target, request) => recordStep(context, reader, target, request),
       FailStep: (target, request) => failStep(context, reader, target, request),
-      ContinueAsNew: (target, request) => continueAsNew(context, target, request),
+      ContinueAsNew: (target, request) => continueAsNew(context, reader, target, request),
       SignalMessage: (target, request) => signalMessage(context, target, request),
       AwaitSignal: (target, request, caller) => this.signal_waits.wait(target, request, caller),
       ReportSteps: (target, request) => ({ count: reportSteps(context, target, request) }),

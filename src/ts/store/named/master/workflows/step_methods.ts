@@ -1,6 +1,5 @@
 /** Handles the requests with which the holder of a lease writes to a journal. */
-import { hash } from 'node:crypto';
-import { OUTBOX_ID, OUTBOX_ID_HEADER } from '../../../../common/queue_api/message_fields.js';
+import { childStableId } from '../../../../common/queue_api/identity.js';
 import {
   type ContinueRequest,
   decode,
@@ -40,6 +39,7 @@ import { checkContinue } from '../../replicated/workflows/restarts.js';
 import { checkFailure, checkStep } from '../../replicated/workflows/steps.js';
 import { checkWait } from '../../replicated/workflows/waits.js';
 import { checkWaitingSend } from '../forwarding/waiting_send_methods.js';
+import { needsFollowUpIds, renewalOf, rootOf, withFollowUpIds } from '../identities.js';
 import { computedValue, readEntries, toUnread } from './journal_reader.js';
 import { hashOf, hashOfStep, optionalHash } from './names.js';
 
@@ -140,6 +140,7 @@ export async function failStep(
 /** Handles a ContinueAsNew request, with at most one command. */
 export async function continueAsNew(
   context: QueueContext,
+  reader: RecordReader,
   target: QueueTarget,
   request: ContinueRequest,
 ): Promise<Init<StepResponse>> {
@@ -159,6 +160,8 @@ export async function continueAsNew(
   context.unconfirmed.confirm(target, [lease]);
   if ('result' in checked) return { suspended: true };
   if (sends.length > 0 || checked.journal === undefined) context.memory.checkRoomForStep(partition);
+  if (needsFollowUpIds(partition, sends))
+    command.sends = (await withFollowUpIds(reader, partition, target.group_id, 'continue', [{ id, sends }])).flat();
   await context.apply(target, 'continue_as_new', command);
   return { suspended: true };
 }
@@ -249,12 +252,9 @@ async function withParent(
     waits_if_dead,
   };
   const has_stable_ids = context.hasFeature(context.paxosGroupOf(target), 'workflow_control');
-  const step = [
-    own.parent?.stable_id || outboxIdentity(queue.name, own) || parent.id,
-    group.name,
-    name,
-    ...versionOf(partition.group(target.group_id), ref.id, name),
-  ];
+  const lease_group = partition.group(target.group_id);
+  const root = rootOf(partition, ref.id, own, renewalOf(lease_group, ref.id));
+  const step = { root, group: group.name, name, version: versionOf(lease_group, ref.id, name) };
   const children = sends.map((send, at) => {
     const child = decode('QueueMessage', send.record);
     // A duplicate would never be stored, and its parent would count it as lost.
@@ -264,38 +264,15 @@ async function withParent(
       const problem = `the key "${child.key}" could make this child wait for its parent or an earlier ancestor`;
       throw new QueueError('invalid_argument', `${problem}: use another key or queue`, false, `messages[${at}].key`);
     }
-    const spawn_index = kind === StepKind.spawn ? first_index + at : undefined;
-    child.parent = {
-      ...parent,
-      stable_id: has_stable_ids ? stableId(step, send.queue, child, spawn_index, body_digests[at]) : '',
-    };
+    const { body, key, tenant } = child;
+    const spawned = { index: first_index + at, digest: body_digests[at] ?? '', body, key, tenant };
+    const stable_id = has_stable_ids
+      ? childStableId(step, send.queue, kind === StepKind.spawn ? spawned : undefined)
+      : '';
+    child.parent = { ...parent, stable_id };
     return { ...send, record: encode('QueueMessage', child) };
   });
   return { sends: children, is_recursive: sends.every(({ queue_uid }) => ancestor_queues.includes(queue_uid)) };
-}
-
-/** Identifies a row of the outbox as the inbox does, because the relay may send it again under a new message id. */
-function outboxIdentity(queue: string, message: QueueMessage): string[] | undefined {
-  const { headers, key, tenant, body, origin, is_outbox_copy } = message;
-  const header = headers.find(({ name }) => name === OUTBOX_ID_HEADER);
-  // One row can become several dead letters or copies, and each is work of its own.
-  if (header === undefined || origin !== undefined || is_outbox_copy) return undefined;
-  const outbox_id = Buffer.from(header.value).toString();
-  return OUTBOX_ID.test(outbox_id) ? [queue, outbox_id, key, tenant, hash('sha256', body)] : undefined;
-}
-
-/** Identifies a child across replays of its parent. The queue counts because the child's own children inherit the id. */
-function stableId(
-  step: readonly unknown[],
-  queue: string,
-  child: QueueMessage,
-  spawn_index?: number,
-  digest?: string,
-): string {
-  // A replayed spawn may list other children, so their indexes alone would confuse them.
-  const content =
-    spawn_index === undefined ? [] : [spawn_index, child.tenant, child.key, digest || hash('sha256', child.body)];
-  return hash('sha256', JSON.stringify([...step, queue, ...content])).slice(0, 32);
 }
 
 /** How often a workflow has continued as new, and how often redrives have repeated a step since. */

@@ -1,0 +1,159 @@
+/** Gives new records their identities (docs/internals/identities.md). common/queue_api/identity.ts has the formulas. */
+import {
+  type Content,
+  childId,
+  followUpId,
+  outboxRowId,
+  plainOutboxRoot,
+  type Root,
+  renewed,
+  sourceRowId,
+  stableRoot,
+} from '../../../common/queue_api/identity.js';
+import {
+  INBOX_SOURCE_PREFIX,
+  KIND_HEADER,
+  OUTBOX_ID,
+  OUTBOX_ID_HEADER,
+  OUTBOX_SOURCE_PREFIX,
+} from '../../../common/queue_api/message_fields.js';
+import {
+  decode,
+  encode,
+  type ForwardedMessage,
+  type QueueMessage,
+  type SendRequest,
+} from '../../../protocol/messages.js';
+import { formatMessageId } from '../../../protocol/queues/ids.js';
+import { BATCH_BYTES_MAX } from '../../../protocol/queues/limits.js';
+import { decodeRecords } from '../../../protocol/queues/many_headers.js';
+import type { StoredIdentity } from '../../../protocol/queues/message.js';
+import type { RecordReader } from '../record_reader.js';
+import type { LeaseGroup } from '../replicated/leases/lease_group.js';
+import type { MessageRef } from '../replicated/leases/message_ref.js';
+import type { Partition } from '../replicated/leases/partition.js';
+import { firstRefs } from './forwarding/backlog.js';
+
+const DIRECT_SEND: StoredIdentity = { has_stable_key: true, work_id: '' };
+
+/** The parts of a send that say where its messages come from. */
+export type Provenance = Pick<SendRequest, 'source' | 'waiting_source' | 'durable_source'>;
+
+/** The messages that an ack or a `continueAsNew` sends on behalf of the message with this id. */
+export interface FollowUps {
+  readonly id: number;
+  readonly sends: readonly ForwardedMessage[];
+}
+
+/** Whether a partition would now store a message with a stable key. */
+export function getsStableKey({ settings }: Partition, message: Pick<QueueMessage, 'has_plain_key'>): boolean {
+  return settings.stable_keys && !message.has_plain_key;
+}
+
+/** The identity for the record of a message that is being sent, or undefined if it gets no stable key. */
+export function identityOfSent(
+  partition: Partition,
+  from: Provenance,
+  message: QueueMessage,
+  sequence: number,
+): StoredIdentity | undefined {
+  if (!getsStableKey(partition, message)) return undefined;
+  const work_id = derivedId(partition, from, message, sequence);
+  return work_id === '' ? DIRECT_SEND : { has_stable_key: true, work_id };
+}
+
+function derivedId({ queue }: Partition, from: Provenance, message: QueueMessage, sequence: number): string {
+  if (message.parent?.stable_id) return childId(queue, message.parent.stable_id);
+  // Only the forwarding store knows where such a message came from.
+  if (from.source !== '' || from.waiting_source !== '') return message.work_id;
+  const source = from.durable_source?.id ?? '';
+  const is_relayed = source.startsWith(OUTBOX_SOURCE_PREFIX);
+  // The sources of applications may use their numbers again, and any sender may have copied the header.
+  if (!is_relayed && !source.startsWith(INBOX_SOURCE_PREFIX)) return '';
+  const outbox_id = is_relayed ? outboxIdOf(message) : undefined;
+  const content = contentOf(message);
+  return outbox_id === undefined
+    ? sourceRowId(queue, source, sequence, content)
+    : outboxRowId(queue, outbox_id, content);
+}
+
+/** What the children, follow-ups and dead-letter copies of a stored message derive their identities from. */
+export function rootOf({ queue, index }: Partition, id: number, record: QueueMessage, renewal: number): Root {
+  const { has_stable_key, work_id, parent, origin, is_outbox_copy } = record;
+  // One row can become several dead letters or copies, and each is work of its own.
+  const may_be_plain_row = !has_stable_key && !parent?.stable_id && origin === undefined && !is_outbox_copy;
+  const outbox_id = may_be_plain_row ? outboxIdOf(record) : undefined;
+  if (outbox_id !== undefined) return renewed(plainOutboxRoot(queue.name, outbox_id, record), renewal);
+  return stableRoot({ id: formatMessageId(queue, { index, id }), has_stable_key, work_id, parent }, renewal);
+}
+
+/** The number that the last use of `new_keys` has given a message in a group, or 0. */
+export function renewalOf(_group: LeaseGroup, _id: number): number {
+  return 0;
+}
+
+/** Whether any of these follow-ups may need an identity. An older gateway does not say what their targets need. */
+export function needsFollowUpIds({ settings }: Partition, sends: readonly ForwardedMessage[]): boolean {
+  return sends.length > 0 && (settings.stable_keys || sends.some(({ has_stable_keys }) => has_stable_keys));
+}
+
+/** Returns the checked follow-ups of each message, with their identities. Rejects with QueueError. */
+export async function withFollowUpIds(
+  reader: RecordReader,
+  partition: Partition,
+  group_id: number,
+  cause: 'ack' | 'continue',
+  all: readonly FollowUps[],
+): Promise<ForwardedMessage[][]> {
+  const group = partition.group(group_id);
+  const refs: MessageRef[] = [];
+  // The group's state may change while the records are read.
+  const states = new Map<number, { readonly continuations: number; readonly renewal: number }>();
+  for (const { id, sends } of all) {
+    // The ack of an aborted message may come after its lease has ended.
+    const ref = sends.length === 0 ? undefined : (group.unsettled.get(id)?.ref ?? partition.copiesOf(id)[0]);
+    if (ref === undefined || states.has(id)) continue;
+    const journals = group.workflows?.journals;
+    const journal = journals?.get(group, id);
+    const continuations = (journal && journals?.continuationsOf(journal)) ?? 0;
+    states.set(id, { continuations, renewal: renewalOf(group, id) });
+    refs.push(ref);
+  }
+  const roots = new Map<number, Root>();
+  while (refs.length > 0) {
+    const part = refs.splice(0, firstRefs(refs, refs.length, BATCH_BYTES_MAX).length);
+    const records = await reader.read(partition.queue_id, part).then(decodeRecords);
+    for (const [at, record] of records.entries()) {
+      const id = part[at]?.id ?? 0;
+      roots.set(id, rootOf(partition, id, record, states.get(id)?.renewal ?? 0));
+    }
+  }
+  return all.map(({ id, sends }) =>
+    sends.map((send, index) => {
+      const root = roots.get(id);
+      const message = decode('QueueMessage', send.record);
+      if (root !== undefined) {
+        const to = { cluster_id: partition.queue.cluster_id, name: send.queue };
+        const place = { cause, continuations: states.get(id)?.continuations ?? 0, index };
+        message.work_id = followUpId(to, { root, group: group.entry.name }, place, contentOf(message));
+      }
+      return { ...send, has_stable_keys: false, record: encode('QueueMessage', message) };
+    }),
+  );
+}
+
+/** The parts of a message that its identity depends on. */
+export function contentOf(message: QueueMessage): Content {
+  const { body, key, tenant } = message;
+  return { body, key, tenant, kind: headerOf(message, KIND_HEADER) };
+}
+
+function outboxIdOf(message: QueueMessage): string | undefined {
+  const text = headerOf(message, OUTBOX_ID_HEADER);
+  return OUTBOX_ID.test(text) ? text : undefined;
+}
+
+function headerOf({ headers }: QueueMessage, wanted: string): string {
+  const value = headers.find(({ name }) => name === wanted)?.value;
+  return value === undefined ? '' : Buffer.from(value.buffer, value.byteOffset, value.length).toString();
+}
