@@ -64,16 +64,16 @@ export function scheduleRunId(to: Destination, schedule: string, scheduled_ms: n
 }
 
 /**
- * Identifies the copy of a dead letter. A message that has come back after it left the history counts its deaths from 0
+ * Identifies the copy of a dead letter. A message that has come back after it left the history counts its redrives from 0
  * again, so the identity of the copy that came back counts too.
  */
 export function deadLetterCopyId(
   to: Destination,
   { root, group }: Sender,
-  deaths: number,
+  redrives: number,
   returned_copy: string,
 ): string {
-  return derive('dead-letter', to, root, group, deaths, returned_copy);
+  return derive('dead-letter', to, root, group, redrives, returned_copy);
 }
 
 /** Identifies a child. Its `stable_id` may lack the catalog's id. */

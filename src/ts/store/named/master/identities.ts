@@ -2,6 +2,7 @@
 import {
   type Content,
   childId,
+  deadLetterCopyId,
   followUpId,
   outboxRowId,
   plainOutboxRoot,
@@ -29,9 +30,9 @@ import { BATCH_BYTES_MAX } from '../../../protocol/queues/limits.js';
 import { decodeRecords } from '../../../protocol/queues/many_headers.js';
 import type { StoredIdentity } from '../../../protocol/queues/message.js';
 import type { RecordReader } from '../record_reader.js';
-import type { LeaseGroup } from '../replicated/leases/lease_group.js';
 import type { MessageRef } from '../replicated/leases/message_ref.js';
 import type { Partition } from '../replicated/leases/partition.js';
+import { renewalOf } from '../replicated/leases/replays/new_keys.js';
 import { firstRefs } from './forwarding/backlog.js';
 
 const DIRECT_SEND: StoredIdentity = { has_stable_key: true, work_id: '' };
@@ -87,9 +88,23 @@ export function rootOf({ queue, index }: Partition, id: number, record: QueueMes
   return stableRoot({ id: formatMessageId(queue, { index, id }), has_stable_key, work_id, parent }, renewal);
 }
 
-/** The number that the last use of `new_keys` has given a message in a group, or 0. */
-export function renewalOf(_group: LeaseGroup, _id: number): number {
-  return 0;
+/** What a group knows about one of its dead letters when it begins to forward it. */
+export interface Death {
+  readonly id: number;
+  readonly group: string;
+  readonly renewal: number;
+  readonly redrives: number;
+}
+
+/**
+ * The `work_id` of a dead letter's copy in the queue of this name. It is empty if the partition lacks `stable_keys`,
+ * because it then counts no redrives, and could not tell two deaths apart.
+ */
+export function workIdOfCopy(partition: Partition, name: string, record: QueueMessage, death: Death): string {
+  if (!partition.settings.stable_keys) return '';
+  const sender = { root: rootOf(partition, death.id, record, death.renewal), group: death.group };
+  const to = { cluster_id: partition.queue.cluster_id, name };
+  return deadLetterCopyId(to, sender, death.redrives, record.returned_copy);
 }
 
 /** Whether any of these follow-ups may need an identity. An older gateway does not say what their targets need. */

@@ -13,6 +13,8 @@ import { isLostLetter, lostLetterCount } from '../../replicated/leases/control/l
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { renewalOf } from '../../replicated/leases/replays/new_keys.js';
+import { redrivesOf } from '../../replicated/leases/replays/redrive_counts.js';
+import { workIdOfCopy } from '../identities.js';
 import { readLastErrors } from '../results/dead_letter_search.js';
 import { reasonOf } from '../results/settlement.js';
 import { readNames } from '../workflows/journal_reader.js';
@@ -57,6 +59,7 @@ export function deadLetterBacklog(tools: BacklogTools, holder: Partition, group_
       const keeps_all = context.hasFeature(context.paxosGroupOf(from), 'complete_returns');
       const failed_steps = refs.map(({ id }) => group.workflows?.journals.failedStepOf(group, id));
       const renewals = refs.map(({ id }) => renewalOf(group, id));
+      const redrives = refs.map(({ id }) => redrivesOf(group, id));
       const [messages, errors, step_names, target] = await Promise.all([
         reader.read(partition.queue_id, refs).then(decodeRecords),
         readLastErrors(reader, partition, group, refs),
@@ -72,6 +75,7 @@ export function deadLetterBacklog(tools: BacklogTools, holder: Partition, group_
       for (const [at, stored] of messages.entries()) {
         const { id = 0, attempts = 0, position = 0 } = refs[at] ?? {};
         const { key, tenant, dedup_id, sent_at_ms } = stored;
+        const death = { id, group: group.entry.name, renewal: renewals[at] ?? 0, redrives: redrives[at] ?? 0 };
         const origin = {
           queue: partition.queue.name,
           group: group.entry.name,
@@ -80,7 +84,9 @@ export function deadLetterBacklog(tools: BacklogTools, holder: Partition, group_
           attempts,
           sent_at_ms,
           dedup_id: partition.has_lanes ? dedup_id : '',
-          renewal: renewals[at] ?? 0,
+          renewal: death.renewal,
+          has_stable_key: stored.has_stable_key,
+          work_id: stored.work_id,
           ...(keeps_all && {
             earlier: earlierOrigins(stored.origin),
             parent: stored.parent,
@@ -93,7 +99,7 @@ export function deadLetterBacklog(tools: BacklogTools, holder: Partition, group_
         const index = (tenant || key) === '' ? id % target.partitions.length : partitionOfKey(target, tenant || key);
         const send = sends.get(index) ?? { source, messages: [], sequences: [] };
         sends.set(index, send);
-        send.messages.push(forwardedCopy(stored, origin));
+        send.messages.push({ work_id: workIdOfCopy(partition, name, stored, death), ...forwardedCopy(stored, origin) });
         send.sequences.push(position);
       }
       return { sends: Array.from(sends, ([index, request]) => ({ queue: target, index, request })), removeThrough };

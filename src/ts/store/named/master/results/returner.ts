@@ -132,6 +132,10 @@ async function proposeReturned(
     returned.group_ids.push(group.group_id);
     const copy = forwardedCopy(message, undefined, origin.sent_at_ms, origin.dedup_id || undefined);
     if (keeps_all) Object.assign(copy, { origin: previousOrigin(origin), parent: origin.parent });
+    if (partition.settings.stable_keys) {
+      const { has_stable_key, work_id } = origin;
+      Object.assign(copy, { has_stable_key, work_id, returned_copy: message.work_id });
+    }
     const prepared = prepare(partition, copy, sequence);
     if (keeps_all) prepared.retry = origin.retry;
     if (keeps_dedup_ids && origin.dedup_id !== '')

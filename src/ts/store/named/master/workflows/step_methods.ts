@@ -34,12 +34,13 @@ import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
+import { renewalOf } from '../../replicated/leases/replays/new_keys.js';
 import type { Moment, StepResult } from '../../replicated/workflows/journal_writer.js';
 import { checkContinue } from '../../replicated/workflows/restarts.js';
 import { checkFailure, checkStep } from '../../replicated/workflows/steps.js';
 import { checkWait } from '../../replicated/workflows/waits.js';
 import { checkWaitingSend } from '../forwarding/waiting_send_methods.js';
-import { needsFollowUpIds, renewalOf, rootOf, withFollowUpIds } from '../identities.js';
+import { needsFollowUpIds, rootOf, withFollowUpIds } from '../identities.js';
 import { computedValue, readEntries, toUnread } from './journal_reader.js';
 import { hashOf, hashOfStep, optionalHash } from './names.js';
 

@@ -16,6 +16,7 @@ import { type MessageRef, MessageSum, movedRef, type RecordLocation, withKind } 
 import { MessageTable, type Relocatable, TableId } from './message_table.js';
 import type { Details } from './outcomes.js';
 import { freeRenewal } from './replays/new_keys.js';
+import { countRedrive, freeRedriveCount, type RedriveCounts } from './replays/redrive_counts.js';
 import type { Renewals } from './replays/renewals.js';
 import type { StepBudget } from './step_budget.js';
 import { Unsettled } from './unsettled.js';
@@ -69,6 +70,8 @@ export abstract class LeaseGroup {
   filter: KindFilter | null = null;
   /** Null until a replay or a redrive has had `new_keys`. */
   renewals: Renewals | null = null;
+  /** Null until a message has been redriven while the queue had `stable_keys`. */
+  redrive_counts: RedriveCounts | null = null;
   protected readonly source: MessageSource;
 
   constructor(source: MessageSource, entry: GroupEntry, settings: QueueSettings) {
@@ -272,10 +275,12 @@ export abstract class LeaseGroup {
     if (redrive) this.enterAgain(ref, wall_ms);
     else this.source.control?.deadLetterDropped(ref.id);
     freeRenewal(this.source, this, ref.id);
+    freeRedriveCount(this.source, this, ref.id);
   }
 
   /** Adds a message that this group has had before to the end of its backlog, with its id and no attempts. */
   enterAgain(ref: MessageRef, wall_ms: number): void {
+    countRedrive(this, ref.id);
     this.ledger.entered.add(ref);
     this.redrive(movedRef(ref, this.source.newPosition(), wall_ms));
   }

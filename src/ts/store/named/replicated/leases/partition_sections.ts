@@ -6,6 +6,7 @@ import { decodeSections, SectionReader, SectionWriter, sectionParts } from '../.
 import { LostLetters } from './control/lost_history.js';
 import type { Partition } from './partition.js';
 import { useRenewals } from './replays/new_keys.js';
+import { useRedriveCounts } from './replays/redrive_counts.js';
 
 /** The codec of one section. */
 interface PartitionSection {
@@ -66,6 +67,19 @@ const SECTIONS: Readonly<Record<string, PartitionSection>> = {
     },
     decode({ groups }, reader) {
       for (const group of groups.values()) if (reader.u32() !== 0) useRenewals(group).decode(reader);
+    },
+  },
+  redrive_counts: {
+    isUsed: ({ groups }) => [...groups.values()].some(({ redrive_counts }) => redrive_counts?.count),
+    encode({ groups }, writer) {
+      for (const [group_id, { redrive_counts }] of groups) {
+        if (!redrive_counts?.count) continue;
+        writer.reserve(4);
+        redrive_counts.encode(writer.u32(group_id));
+      }
+    },
+    decode(partition, reader) {
+      while (reader.left > 0) useRedriveCounts(partition.group(reader.u32())).decode(reader);
     },
   },
 };

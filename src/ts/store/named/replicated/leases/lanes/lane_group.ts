@@ -22,6 +22,7 @@ import { type MessageRef, MessageRun, MessageSum } from '../message_ref.js';
 import { type Relocatable, TableId } from '../message_table.js';
 import { BULK_OUTCOMES, type Details, NO_DETAILS, Outcomes } from '../outcomes.js';
 import { freeRenewal, planRenewal } from '../replays/new_keys.js';
+import { freeRedriveCount } from '../replays/redrive_counts.js';
 import { prepareReplayed, resetJournal } from '../replays/replayed.js';
 import { StepBudget } from '../step_budget.js';
 import { type Place, placeOf, Unsettled, type UnsettledListener } from '../unsettled.js';
@@ -89,6 +90,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
       outcomes.state_bytes +
       (this.ends?.state_bytes ?? 0) +
       (this.renewals?.state_bytes ?? 0) +
+      (this.redrive_counts?.state_bytes ?? 0) +
       (this.filter?.unexamined.bytes ?? 0)
     );
   }
@@ -544,6 +546,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     this.filter?.unexamined.delete(position);
     this.renewals?.removed(position);
     freeRenewal(this.source, this, id);
+    freeRedriveCount(this.source, this, id);
     if (!outcomes.has_rows || this.unsettled.get(id) !== undefined) return 0;
     // While the table still has the original message, its status must show how the redriven copy ended.
     if (is_redriven && this.source.messages.firstWithId(id, position) !== undefined) return 0;
