@@ -41,6 +41,7 @@ const OPERATIONS = [
   'dead_letters',
   'ack_with_sends',
   'forwarded',
+  'controls',
 ] as const;
 
 /** A log on which a proposal takes a virtual millisecond. */

@@ -190,6 +190,19 @@ export const CASES: Readonly<Record<string, Case>> = {
     answer: ({ id }) => id,
     is_timed: true,
   }),
+  sendControls: after(
+    (subject) => send(subject, { dedup_id: 'order', dedup_mode: 'replace' }),
+    [
+      'POST /sources/outbox-table/controls',
+      {
+        outbox: 'shop',
+        first_sequence: 1,
+        previous_sequence: 0,
+        controls: [{ dedup_id: 'order', abort: {}, created_at: '2020-01-01T00:00:00Z' }],
+      },
+    ],
+    { answer: ({ results }) => results[0].verdict },
+  ),
   deleteSource: reverses(
     ['POST /messages', { messages: [{ body: 'a' }], source: { id: 'table', first_sequence: 1 } }],
     ['DELETE /sources/table'],

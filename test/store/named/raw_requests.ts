@@ -85,6 +85,11 @@ export async function prepareRequests(
     ListWorkers: { target },
     ListMessages: { target, state: 'ready', limit: 2 },
     ListSources: { target, id: 's' },
+    SendControls: {
+      target,
+      source: { id: 'outbox-s', outbox: 'o', last_sequence: 1 },
+      controls: [{ sequence: 1, message_id: 1, abort: { reason: 'r' } }],
+    },
     DeleteSource: { target, id: 's' },
     ListWaitingSends: { target, queue: name, after: 1, limit: 2 },
     DropWaitingSends: { target, queue: name, numbers: [1] },

@@ -33,6 +33,7 @@ import { ApiError, invalidField } from './problem.js';
 import { decompressFitting } from './receive.js';
 import { type Call, type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
+import { ABORT_FIELDS } from './source_rows.js';
 import { Status, statusJson } from './status_json.js';
 
 const PAGE_SIZE = 100;
@@ -271,16 +272,9 @@ const abortMessage = route({
   summary: 'End a waiting or dead message, or ask the handler of a running one to stop',
   access: CONTROL,
   params: MessageParams,
-  body: Type.Object(
-    Type.AllOptional({
-      group: Type.String({ ...Name, description: 'The default is every group.' }),
-      reason: Type.String({ description: 'A text that the status shows. It is cut to 1 KiB.' }),
-      force: Type.Boolean({
-        description: 'Ends a waiting workflow without the clean-up of a handler that catches aborts.',
-      }),
-    }),
-    { description: 'A message that a group has finished stays as it is there, unless it is a dead letter.' },
-  ),
+  body: Type.Object(ABORT_FIELDS, {
+    description: 'A message that a group has finished stays as it is there, unless it is a dead letter.',
+  }),
   replies: { 200: AbortResult },
   async handle(call) {
     const { queue, id } = call.params;

@@ -30,6 +30,7 @@ const QUEUE_STATUS: Readonly<Record<QueueErrorReason, number>> = {
   not_repeatable: 409,
   source_not_found: 404,
   source_behind: 409,
+  stable_keys_off: 409,
   too_many_sources: 409,
   too_many_queues: 409,
   too_many_partitions: 409,

@@ -3,6 +3,7 @@
 import { readField } from '../../common/queue_api/message_check.js';
 import { FIELD_NAMES } from '../../common/queue_api/message_fields.js';
 import { ACK_SENDS_MAX, BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../protocol/queues/limits.js';
+import { SEND_VERDICTS } from '../../protocol/queues/verdicts.js';
 import type { SendResult } from '../../store_client/queues/sender.js';
 import type { ClusterClock } from '../cluster_clock.js';
 import { batchReply, FIELD_SCHEMAS, Name, parseInstant, QueueParams, shortText } from './fields.js';
@@ -10,7 +11,16 @@ import { fromJson } from './message_json.js';
 import { invalidField, memberPath, problemOf } from './problem.js';
 import { type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
-import { type ApiMessage, checkDeliveryTime, checkMessageAt, send, sendOne } from './send.js';
+import {
+  type ApiMessage,
+  checkDeliveryTime,
+  checkMessageAt,
+  pathInBatch,
+  type SendInput,
+  send,
+  sendOne,
+} from './send.js';
+import { Outbox, Row, Target, toRow } from './source_rows.js';
 import { READ_VALUE } from './validation.js';
 
 /** Maximum size of the JSON text of a send. Escapes and base64 make it larger than the messages. */
@@ -49,11 +59,12 @@ export const NewMessage = Type.Object(
   {
     ...CONTENT_FIELDS,
     ...MESSAGE_OPTIONS,
+    row: Type.Optional(Row),
   },
   { title: 'NewMessage', description: 'A message. It needs either `body` or `body_base64`.' },
 );
 
-const { handle_id: _only_for_pubs, ...SENT_FIELDS } = NewMessage.properties;
+const { handle_id: _only_for_pubs, row: _only_for_sources, ...SENT_FIELDS } = NewMessage.properties;
 
 /** The schema of the messages that the end of a lease sends. */
 export const AckSends = Type.Array(
@@ -99,6 +110,7 @@ const Source = Type.Object(
           'The last number of the request before this one, or 0. A partition that has not reached it refuses the request.',
       }),
     ),
+    outbox: Type.Optional(Outbox),
   },
   {
     title: 'SourceSequence',
@@ -124,9 +136,17 @@ const sendJson = route({
     source: Type.Optional(Source),
   }),
   body_bytes_max: SEND_JSON_BYTES_MAX,
-  replies: { 200: batchReply('SendResult', Sent.properties) },
+  replies: {
+    200: batchReply('SendResult', {
+      ...Sent.properties,
+      verdict: Type.Enum(SEND_VERDICTS, { description: 'Only with `source.outbox`.' }),
+      target: Target,
+    }),
+  },
   async handle(call) {
-    return sentReply(await send(call, call.params.queue, call.body, (json, path) => toMessage(json, path, call.clock)));
+    return sentReply(
+      await send(call, call.params.queue, withRows(call.body), (json, path) => toMessage(json, path, call.clock)),
+    );
   },
 });
 
@@ -155,6 +175,15 @@ const sendRaw = route({
 
 /** The routes of this file. */
 export const SEND_ROUTES: readonly Route[] = [sendJson, sendRaw];
+
+/** Moves the `row` of each message into the request's source. Throws ApiError. */
+function withRows(input: SendInput<Static<typeof NewMessage>>): SendInput<Static<typeof NewMessage>> {
+  const { messages, source } = input;
+  const first = messages.findIndex(({ row }) => row !== undefined);
+  if (first === -1) return input;
+  if (source?.outbox === undefined) throw invalidField(`${pathInBatch(first)}.row`, 'needs source.outbox');
+  return { ...input, source: { ...source, rows: messages.map(({ row }, at) => toRow(row, `${pathInBatch(at)}.row`)) } };
+}
 
 /** The reply to a send of several messages. */
 export function sentReply(results: readonly SendResult[]): object {

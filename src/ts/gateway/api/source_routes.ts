@@ -2,6 +2,7 @@
 import { QueueError } from '../../protocol/queues/errors.js';
 import { formatClusterId } from '../../protocol/queues/ids.js';
 import type { SourceState } from '../../store_client/queues/source_client.js';
+import { CONTROL_ROUTE } from './control_route.js';
 import { Count, Name, QueueParams, shortText } from './fields.js';
 import { invalidField } from './problem.js';
 import { type Route, route } from './route.js';
@@ -112,7 +113,7 @@ const getQueueCluster = route({
 });
 
 /** The routes of this file. */
-export const SOURCE_ROUTES: readonly Route[] = [listSources, getSource, deleteSource, getQueueCluster];
+export const SOURCE_ROUTES: readonly Route[] = [listSources, getSource, deleteSource, CONTROL_ROUTE, getQueueCluster];
 
 function sourceJson({ id, partitions }: SourceState): Static<typeof Source> {
   return { id, stored_through: Math.min(...partitions), highest_sequence: Math.max(...partitions), partitions };

@@ -259,6 +259,7 @@ const suspend = route({
 
 const {
   handle_id: _pub,
+  row: _row,
   dedup_id: _id,
   dedup_mode: _mode,
   max_delay_ms: _delay,

@@ -21,6 +21,7 @@ const RETRYABLE = {
   not_repeatable: false,
   source_not_found: false,
   source_behind: false,
+  stable_keys_off: false,
   too_many_sources: false,
   message_too_large: false,
   request_too_large: false,

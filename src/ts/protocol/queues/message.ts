@@ -74,16 +74,17 @@ export function newRecord(
 
 /** The content of the record of a new message. */
 export function storedCopy(message: QueueMessage, sent_at_ms: number): Init<QueueMessage> {
-  const { body, key, headers, dedup_id, priority, tenant, parent } = message;
-  // biome-ignore format: the fields share a line.
+  const { body, key, headers, dedup_id, priority, tenant, parent, outbox_tag } = message;
+  // biome-ignore format: the fields share lines.
   return {
     body, key: key || undefined, headers, dedup_id: dedup_id || undefined, priority, tenant, sent_at_ms, parent,
+    outbox_tag,
   } satisfies WithAll<StoredField>;
 }
 
 /** What a message keeps when it moves to another queue, together with what it gets there. */
 export function forwardedCopy(
-  message: Pick<QueueMessage, ForwardedField> & Partial<Pick<QueueMessage, 'is_outbox_copy'>>,
+  message: Pick<QueueMessage, ForwardedField> & Partial<Pick<QueueMessage, 'is_outbox_copy' | 'outbox_tag'>>,
   origin?: Init<MessageOrigin>,
   sent_at_ms?: number,
   dedup_id?: string,
@@ -92,6 +93,7 @@ export function forwardedCopy(
   // The other limits do not apply, because the message may be an item of a pub.
   if (priority !== undefined) checkInteger('priority', priority, 0, PRIORITY_MAX);
   const copy = { body, key, headers, buffer_type, priority, tenant, origin, sent_at_ms, dedup_id };
+  if (message.outbox_tag) return { outbox_tag: message.outbox_tag, ...copy };
   return message.is_outbox_copy ? { is_outbox_copy: true, ...copy } : copy;
 }
 

@@ -104,6 +104,8 @@ export const QUEUE_METHODS = {
   ListWorkers: { kind: 'read', request: 'TargetRequest', response: 'WorkersResponse' },
   ListMessages: { kind: 'read', request: 'ListMessagesRequest', response: 'MessagesResponse' },
   ListSources: { kind: 'read', request: 'SourceRequest', response: 'SourcesResponse' },
+  SendControls: { kind: 'write', request: 'ControlsRequest', response: 'ControlsResponse',
+    check_ms: CHECK_MS, carries_messages: true },
   DeleteSource: { kind: 'change', request: 'SourceRequest', response: 'CountResponse' },
   ListWaitingSends: { kind: 'read', request: 'ListSendsRequest', response: 'ListSendsResponse', lists_messages: true },
   DropWaitingSends: { kind: 'change', request: 'DropSendsRequest', response: 'CountResponse' },

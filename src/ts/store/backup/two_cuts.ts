@@ -3,12 +3,13 @@
  * runs offline. This file combines the two cuts of a backup.
  */
 import type { Command } from '../../paxos/replicated_log.js';
-import { decode, type SendResponse } from '../../protocol/messages.js';
+import { decode, type PartitionCommand } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
-import { repeatSend } from '../named/replicated/leases/append.js';
+import { repeatSend, type StoredSend } from '../named/replicated/leases/append.js';
 import type { StampedCommand } from '../named/replicated/leases/command.js';
 import { beginCommand } from '../named/replicated/leases/feature.js';
 import { resumesService } from '../named/replicated/moves/apply.js';
+import { hasActions } from '../named/replicated/sources/controls.js';
 import { CommandKind, decodeCommand } from '../state/command.js';
 import { StoreStateMachine } from '../state/state_machine.js';
 import { repeatScheduleCommand } from './schedules.js';
@@ -24,6 +25,8 @@ export class TwoCutMachine extends StoreStateMachine {
   readonly #first_cut: number;
   /** Applies every command, to find out which messages the original cluster stored, and under which ids. */
   readonly #original: StoreStateMachine;
+  /** The durable sources whose later rows are left out, by Paxos group, partition and id. */
+  readonly #stopped_sources = new Set<string>();
 
   /** `first_cut` is the last instance that is applied in full. */
   constructor(groups: number, first_cut: number) {
@@ -57,13 +60,26 @@ export class TwoCutMachine extends StoreStateMachine {
     const content = decode('PartitionCommand', stamped.body);
     const { queue_uid, queue_id, install, close, send } = content;
     if (install !== undefined || close || resumesService(content.move)) super.apply(group, instance, [command]);
-    if (result instanceof QueueError) return;
+    if (result instanceof QueueError || this.#leavesOutRows(group, content)) return;
+    if (content.controls !== undefined) super.apply(group, instance, [command]);
     // The child's partition may have forgotten an outcome by its first cut.
     if (content.children_ended ?? content.signal) super.apply(group, instance, [command]);
     repeatScheduleCommand(this.features(group), content, now);
     if (send === undefined) return;
     const state = this.features(group).partitions;
     const partition = state.get(queue_uid, queue_id);
-    state.change(partition, () => repeatSend(state, partition, send, result as SendResponse, now));
+    state.change(partition, () => repeatSend(state, partition, send, result as StoredSend, now));
+  }
+
+  /**
+   * An outbox's abort or signal depends on the steps and acks that are left out. Its source therefore stops before it,
+   * and the relay sends that row and all later ones again, with their verdicts.
+   */
+  #leavesOutRows(group: number, { queue_uid, queue_id, send, controls }: PartitionCommand): boolean {
+    const source = controls?.source ?? send?.durable_source;
+    if (source === undefined) return false;
+    const key = `${group} ${queue_uid} ${queue_id} ${source.id}`;
+    if (controls !== undefined && hasActions(controls)) this.#stopped_sources.add(key);
+    return this.#stopped_sources.has(key);
   }
 }

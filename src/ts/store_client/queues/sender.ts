@@ -3,6 +3,7 @@ import { ASSUMED_AGE_MS } from '../../protocol/queues/change_stamp.js';
 import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
 import { messageIdFormatter } from '../../protocol/queues/ids.js';
 import { newestFeatureOf } from '../../protocol/queues/message.js';
+import type { VerdictName } from '../../protocol/queues/verdicts.js';
 import type { CatalogClient } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 import { partitionOf } from './partitioning.js';
@@ -42,7 +43,15 @@ export interface SendOptions extends CallOptions {
  * message's `dedup_id` or the caller's sequence number was already stored, possibly by an attempt of the same call.
  */
 export type SendResult =
-  | { readonly id: string; readonly duplicate: boolean; readonly error?: undefined }
+  | {
+      readonly id: string;
+      readonly duplicate: boolean;
+      /** Only for the row of an outbox. */
+      readonly verdict?: VerdictName;
+      /** For the verdict `duplicate`: the outbox id of the original, or else its id. */
+      readonly target?: string;
+      readonly error?: undefined;
+    }
   | { readonly error: QueueError };
 
 /** The messages of a send that go to one partition, and their positions in the send. */
@@ -138,7 +147,11 @@ export class PartitionSender {
     try {
       const { ids, duplicates } = await window.run(messages.length, options, call);
       // The client's own retry is no duplicate from the caller's point of view.
-      return { ids, duplicates: duplicates.map((is_stored, at) => is_stored && Boolean(messages[at]?.dedup_id)) };
+      return {
+        ids,
+        rows: undefined,
+        duplicates: duplicates.map((is_stored, at) => is_stored && Boolean(messages[at]?.dedup_id)),
+      };
     } finally {
       if (window.is_idle && this.#windows.get(key) === window) this.#windows.delete(key);
     }

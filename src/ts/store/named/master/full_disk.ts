@@ -74,6 +74,7 @@ const RULES: Rules = {
   continue_as_new: useOfStep,
   signal: (signal, { partition }) =>
     signal.record.length <= SMALL_STEP_BYTES_MAX && endsWait(partition(), signal) ? 'paced' : 'work',
+  controls: () => 'work',
   release_journals: () => 'change',
   abort_children: () => 'paced',
   drop_children: () => 'paced',

@@ -7,6 +7,7 @@ import { QueueError } from '../../../protocol/queues/errors.js';
 import { SOURCES_MAX } from '../../../protocol/queues/limits.js';
 import { LimitError } from '../../../protocol/queues/send_limits.js';
 import type { SectionReader, SectionWriter } from '../../shared/sections.js';
+import { RecentVerdicts } from './sources/recent_verdicts.js';
 
 /** The size with which a source counts against `STATE_BYTES_MAX`. It covers the longest id. */
 const SOURCE_BYTES = 640;
@@ -15,9 +16,11 @@ const SOURCE_BYTES = 640;
 export class DurableSources {
   /** By id, in the order of the first sends. */
   readonly sequences = new Map<string, number>();
+  /** It has a snapshot section of its own. */
+  readonly verdicts = new RecentVerdicts();
 
   get state_bytes(): number {
-    return this.sequences.size * SOURCE_BYTES;
+    return this.sequences.size * SOURCE_BYTES + this.verdicts.state_bytes;
   }
 
   /** Returns the number up to which the messages of a send are duplicates. Throws QueueError if it must be refused. */
@@ -37,6 +40,12 @@ export class DurableSources {
   /** Records a send that has been stored. */
   advance({ id, last_sequence }: DurableSource): void {
     this.sequences.set(id, Math.max(this.sequences.get(id) ?? 0, last_sequence));
+  }
+
+  /** Forgets a source, and returns whether the partition had it. */
+  delete(id: string): boolean {
+    this.verdicts.delete(id);
+    return this.sequences.delete(id);
   }
 
   /** Writes `count u32 | count x (id, sequence u64)`. */

@@ -21,6 +21,8 @@ const ACK_SEND_TAG = 72 * 8 + WireType.BYTES;
 /** The tags of `value` in `StepRequest` and `ContinueRequest`, and of `StepRequest.pending`. */
 const STEP_VALUE_TAG = 6 * 8 + WireType.BYTES;
 const PENDING_TAG = 34 * 8 + WireType.BYTES;
+/** The tag of `SendRequest.rows` and `ControlsRequest.controls`. */
+const ROW_TAG = 75 * 8 + WireType.BYTES;
 
 /**
  * Returns the size of a request, with an allowance for the headers of a large one. Throws QueueError
@@ -46,6 +48,10 @@ export function checkRequestSize(method: QueueMethod, body: Uint8Array): number 
       other_bytes += reader.pos - start - bytes;
     } else if ((method === 'RecordStep' || method === 'ContinueAsNew') && [STEP_VALUE_TAG, PENDING_TAG].includes(tag)) {
       results += Number(tag === PENDING_TAG);
+      checkBatch(results);
+      reader.skip(tag);
+    } else if ((method === 'Send' || method === 'SendControls') && tag === ROW_TAG) {
+      results += 1;
       checkBatch(results);
       reader.skip(tag);
     } else if (method === 'Send' && tag === MESSAGE_TAG) {

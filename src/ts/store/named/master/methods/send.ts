@@ -12,7 +12,6 @@ import {
   type QueueTarget,
   type SendCommand,
   type SendRequest,
-  type SendResponse,
   type SentMessage,
 } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger, hasReason, QueueError } from '../../../../protocol/queues/errors.js';
@@ -30,15 +29,16 @@ import { DELAY_S_MAX, isFifo } from '../../../../protocol/queues/settings.js';
 import { RetCode } from '../../../../protocol/ret_code.js';
 import { refusal } from '../../../../replica/leadership/mastership.js';
 import { type QueueContext, RefusalError, targetOf } from '../../context.js';
-import { checkSend } from '../../replicated/leases/append.js';
+import { checkSend, type StoredSend } from '../../replicated/leases/append.js';
 import { digestOf, digestText, kindHash } from '../../replicated/leases/digests.js';
 import { laneOf, scopedKeyHash, tenantHash } from '../../replicated/leases/lanes/lane.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { freedBy } from '../../replicated/leases/replacements.js';
 import { identityOfSent } from '../identities.js';
 import type { ShareBalancer } from '../shares/balancer.js';
+import { NO_OUTBOX_ID, withOriginals, withOutboxRows } from '../sources/outbox_rows.js';
+import { checkDurableSource } from '../sources/source_check.js';
 import { plainWork, workOf } from './send_throttle.js';
-import { checkDurableSource } from './source_methods.js';
 import type { Watches } from './watches.js';
 
 const NO_DIGEST = new Uint8Array(0);
@@ -57,7 +57,7 @@ export class Sending {
   }
 
   /** Resolves once the messages are durable. */
-  send(target: QueueTarget, request: SendRequest): Promise<SendResponse> {
+  send(target: QueueTarget, request: SendRequest): Promise<StoredSend> {
     const work = workOf(request.messages, this.#context.find(target)?.groups.size ?? 0);
     return this.#context.throttle.run(target.queue_uid, work, () => {
       checkSequences(request);
@@ -69,7 +69,7 @@ export class Sending {
     });
   }
 
-  async #sendInTurns(target: QueueTarget, request: SendRequest, limited: QueueMessage[]): Promise<SendResponse> {
+  async #sendInTurns(target: QueueTarget, request: SendRequest, limited: QueueMessage[]): Promise<StoredSend> {
     const partition = this.#admit(target, request, await mapInTurns(limited, checkMessage));
     const prepared = await mapInTurns(request.messages, this.#preparer(partition, request));
     // The partition may have moved, or been deleted, during the pauses.
@@ -94,16 +94,16 @@ export class Sending {
     const { wall_ms } = this.#context.now(paxos_group);
     const is_relayed = request.durable_source?.id.startsWith(OUTBOX_SOURCE_PREFIX) === true;
     const marks_outbox_copy = !is_relayed && this.#context.hasFeature(paxos_group, 'outbox_copies');
-    return (message, index) => {
+    return withOutboxRows(this.#context, partition, request, (message, index) => {
       const sequence = sequences[index] ?? 0;
       if (message.parent !== undefined) checkChild(this.#context, partition, message.parent, waiting_source);
       const identity = identityOfSent(partition, request, message, sequence);
       if (source === '') return prepareNew(partition, message, sequence, wall_ms, marks_outbox_copy, identity);
       return prepare(partition, { ...identity, ...forwardedCopy(message, message.origin, wall_ms) }, sequence);
-    };
+    });
   }
 
-  #store(partition: Partition, request: SendRequest, prepared: SentMessage[]): SendResponse | Promise<SendResponse> {
+  #store(partition: Partition, request: SendRequest, prepared: SentMessage[]): StoredSend | Promise<StoredSend> {
     const [context, shares] = [this.#context, this.#shares];
     const { messages, producer_id, settled_below, source, durable_source, waiting_source } = request;
     if (messages.length === 0 && durable_source === undefined) return { ids: [], duplicates: [] };
@@ -129,12 +129,14 @@ export class Sending {
       const due = prepared.reduce((count, { due_ms }) => count + Number(due_ms === 0), 0);
       if (due > 0) this.#watches.sendProposed(partition, due, prepared);
     };
-    return proposeSend(context, partition, command, onProposed).catch((error: unknown) => {
+    const stored = proposeSend(context, partition, command, onProposed).catch((error: unknown) => {
       if (command.source === '' && hasReason(error, 'queue_full'))
         checkFitsEmptyQueue(partition, prepared, shares.canBalance(partition));
       const retry = () => proposeSend(context, context.partition(context.checkTarget(request.target)), command);
       return shares.retryWithRoom(partition, error, retry);
     });
+    if (!durable_source?.outbox) return stored;
+    return stored.then((response) => withOriginals(context.find(targetOf(partition)), request.rows, response));
   }
 }
 
@@ -178,6 +180,8 @@ export function prepare(
     retry: undefined,
     schedule: '',
     may_have_run: false,
+    outbox_id: NO_OUTBOX_ID,
+    row: undefined,
     parent: undefined,
   };
 }
@@ -200,8 +204,8 @@ export function proposeSend(
   partition: Partition,
   command: SendCommand,
   onProposed?: () => void,
-): Promise<SendResponse> {
-  const propose = (): Promise<SendResponse> => proposeNow(context, partition, command, onProposed);
+): Promise<StoredSend> {
+  const propose = (): Promise<StoredSend> => proposeNow(context, partition, command, onProposed);
   if (command.copied_through === 0) return tryPromise(propose);
   // The copies of a pub's items come from no request, so they have not waited for their turn yet.
   const work = plainWork(command.messages.length, partition.groups.size);
@@ -213,7 +217,7 @@ function proposeNow(
   partition: Partition,
   command: SendCommand,
   onProposed?: () => void,
-): Promise<SendResponse> {
+): Promise<StoredSend> {
   const { gate, view, hasSpace, log } = context.options;
   const paxos_group = context.paxosGroupOf(partition);
   // The replicas check again. This check keeps the bodies of refused sends out of the log.

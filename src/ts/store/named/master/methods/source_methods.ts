@@ -1,23 +1,24 @@
-/** The RPC methods that show and forget durable sources, and the check of a send that has one. */
-import type { DurableSource, QueueTarget } from '../../../../protocol/messages.js';
-import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
-import { checkKey } from '../../../../protocol/queues/limits.js';
+/** The RPC methods of durable sources, other than their sends. */
+import type { QueueTarget } from '../../../../protocol/messages.js';
 import type { QueueContext } from '../../context.js';
+import type { RecordReader } from '../../record_reader.js';
 import type { DurableSources } from '../../replicated/durable_sources.js';
 import type { Handlers } from '../../service.js';
 import { admitInPartition, notesOf, withNotes } from '../change_admission.js';
+import { sendControls } from '../sources/send_controls.js';
 
 /** The names of the methods of this file. */
-export type SourceMethod = 'ListSources' | 'DeleteSource';
+export type SourceMethod = 'ListSources' | 'DeleteSource' | 'SendControls';
 
 /** Builds the handlers of these methods. */
-export function sourceMethods(context: QueueContext): Pick<Handlers, SourceMethod> {
+export function sourceMethods(context: QueueContext, reader: RecordReader): Pick<Handlers, SourceMethod> {
   const sourcesOf = (target: QueueTarget): DurableSources => {
     const { durable_sources } = context.partition(target);
     context.checkFeature(context.paxosGroupOf(target), 'sources');
     return durable_sources;
   };
   return {
+    SendControls: (target, request) => sendControls(context, reader, target, request),
     ListSources(target, { id: wanted }) {
       const { sequences } = sourcesOf(target);
       const ids = wanted === '' ? [...sequences.keys()] : [wanted].filter((id) => sequences.has(id));
@@ -38,12 +39,4 @@ export function sourceMethods(context: QueueContext): Pick<Handlers, SourceMetho
       return { count };
     },
   };
-}
-
-/** Throws QueueError unless the source of a send fits the ascending numbers of its messages. */
-export function checkDurableSource(source: DurableSource, sequences: readonly number[]): void {
-  checkArgument(source.id !== '', 'the source needs an id');
-  checkKey('source.id', source.id);
-  checkInteger('source.last_sequence', source.last_sequence, sequences.at(-1) ?? 1);
-  checkInteger('source.previous_sequence', source.previous_sequence, 0, (sequences[0] ?? source.last_sequence) - 1);
 }

@@ -10,7 +10,6 @@ import type {
   ReturnRequest,
   ScanResponse,
   SendRequest,
-  SendResponse,
   SentMessage,
 } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
@@ -22,6 +21,7 @@ import { checkRenewable } from '../../../../protocol/queues/new_keys.js';
 import { previousOrigin } from '../../../../protocol/queues/origins.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
+import type { StoredSend } from '../../replicated/leases/append.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import type { Forwarder } from '../background/forwarder.js';
@@ -29,6 +29,7 @@ import { firstRefs } from '../forwarding/backlog.js';
 import { renewalFor } from '../methods/new_keys.js';
 import { dedupDigest, prepare, proposeSend } from '../methods/send.js';
 import { workOf } from '../methods/send_throttle.js';
+import { indexedIdOf } from '../sources/outbox_rows.js';
 import { optionalHash } from '../workflows/names.js';
 import { type Scan, takeStep } from './scan.js';
 
@@ -90,17 +91,13 @@ function searchOrigins(
 }
 
 /** Handles a Send request with `is_return`, on the master of the partition that the messages came from. */
-export function sendReturned(context: QueueContext, target: QueueTarget, request: SendRequest): Promise<SendResponse> {
+export function sendReturned(context: QueueContext, target: QueueTarget, request: SendRequest): Promise<StoredSend> {
   // Each message enters only the group in which it failed.
   const work = workOf(request.messages, 1);
   return context.throttle.run(target.queue_uid, work, () => proposeReturned(context, target, request));
 }
 
-async function proposeReturned(
-  context: QueueContext,
-  target: QueueTarget,
-  request: SendRequest,
-): Promise<SendResponse> {
+async function proposeReturned(context: QueueContext, target: QueueTarget, request: SendRequest): Promise<StoredSend> {
   const { source, sequences, from_step_hashes, renewals } = request;
   checkKey('source', source);
   checkBatch(sequences.length);
@@ -138,6 +135,7 @@ async function proposeReturned(
     }
     const prepared = prepare(partition, copy, sequence);
     if (keeps_all) prepared.retry = origin.retry;
+    if (message.outbox_tag !== 0) prepared.outbox_id = indexedIdOf(partition, message);
     if (keeps_dedup_ids && origin.dedup_id !== '')
       prepared.dedup_digest = dedupDigest(partition, { ...message, dedup_id: origin.dedup_id });
     return prepared;

@@ -14,7 +14,7 @@ import type { RpcCaller } from '../../../../rpc/server/connection.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import { countOf } from '../../replicated/changes/records.js';
-import { idsWithDigest } from '../../replicated/leases/append.js';
+import { idsWithDigest, keepsDedupIds } from '../../replicated/leases/append.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { checkNotReplaced } from '../../replicated/leases/replacements.js';
 import { statusesOf } from '../../replicated/leases/status.js';
@@ -204,20 +204,30 @@ export function idOfRequest(
   request: Pick<MessageRequest, 'id' | 'dedup_id' | 'key' | 'tenant'>,
 ): number {
   if (request.dedup_id === '') return request.id;
+  const id = findByDedupId(context, target, request);
+  if (id !== undefined) return id;
+  const { settings, queue } = context.partition(target);
+  const scope = request.tenant === '' ? 'without a tenant' : 'of this tenant';
+  const problem = `queue "${queue.name}" knows no message ${scope} that has this dedup_id`;
+  const expiry = keepsDedupIds(settings) ? '' : `, or use its id if it is older than ${settings.dedup_window_ms} ms`;
+  throw new QueueError('message_not_found', `${problem}: give the key and tenant with which it was sent${expiry}`);
+}
+
+/** The id of the message with a `dedup_id` that will still run, or else of the last one. Throws QueueError. */
+export function findByDedupId(
+  context: QueueContext,
+  target: QueueTarget,
+  request: Pick<MessageRequest, 'dedup_id' | 'key' | 'tenant'>,
+): number | undefined {
   for (const field of ['dedup_id', 'key', 'tenant'] as const) checkKey(field, request[field]);
   const partition = context.partition(target);
-  const { settings, queue } = partition;
   const now = context.now(context.paxosGroupOf(target));
   const digest = dedupDigest(partition, request);
   const ids = idsWithDigest(partition, digest, now.wall_ms);
-  const id =
+  return (
     ids.find((each) => partition.willRun(each)) ??
     ids.find((each) => statusesOf(partition, each, now).length > 0) ??
     partition.control?.earlier.findLast(digest) ??
-    ids[0];
-  if (id !== undefined) return id;
-  const scope = request.tenant === '' ? 'without a tenant' : 'of this tenant';
-  const problem = `queue "${queue.name}" knows no message ${scope} that has this dedup_id`;
-  const expiry = settings.keep_results ? '' : `, or use its id if it is older than ${settings.dedup_window_ms} ms`;
-  throw new QueueError('message_not_found', `${problem}: give the key and tenant with which it was sent${expiry}`);
+    ids[0]
+  );
 }

@@ -13,6 +13,11 @@ export function hashOf(text: string): number {
   return Number(Buffer.from(digestOf(text)).readBigUInt64BE() >> 11n);
 }
 
+/** The hash by which a journal recognises the id of a signal, or 0 if it has none. */
+export function signalIdHash(name: string, signal_id: string): number {
+  return signal_id === '' ? 0 : hashOf(JSON.stringify([name, signal_id]));
+}
+
 /** Converts a name's hash to the first 13 hex digits of its SHA-256, which a client can compute. */
 export function hashText(name_hash: number): string {
   return Math.floor(name_hash / 2)

@@ -9,6 +9,7 @@ import {
 } from '../../../../protocol/messages.js';
 import { checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import { checkKey, SIGNAL_VALUE_BYTES_MAX } from '../../../../protocol/queues/limits.js';
+import { Verdict } from '../../../../protocol/queues/verdicts.js';
 import { checkEntry } from '../../../../protocol/queues/workflows.js';
 import type { QueueContext } from '../../context.js';
 import { countOf } from '../../replicated/changes/records.js';
@@ -18,7 +19,7 @@ import { checkSignal, endsWait, LATE } from '../../replicated/workflows/signals.
 import { admitInPartition, notesOf, recordingRefusal, storedRecord, withNotes } from '../change_admission.js';
 import { messageNotFound } from '../results/reports.js';
 import { idOfRequest } from '../results/status_methods.js';
-import { hashOf } from './names.js';
+import { hashOf, signalIdHash } from './names.js';
 import { momentOf } from './step_methods.js';
 
 /** Stores a signal in each group that has not finished its message. */
@@ -46,13 +47,15 @@ export async function signalMessage(
     if (statusesOf(partition, id, context.now(paxos_group)).length === 0) throw messageNotFound(partition);
     checkNotReplaced(partition, id);
     if (!partition.has_lanes) throw new QueueError('unavailable', 'the partition is being upgraded');
-    const id_hash = signal_id === '' ? 0 : hashOf(JSON.stringify([name, signal_id]));
+    const id_hash = signalIdHash(name, signal_id);
     const names = { id, name_hash: hashOf(name), id_hash };
     if (until_read) ticket = { reads: partition.control?.workflows?.signal_reads.count ?? 0, ...names };
     const command = {
       record: encode('JournalEntry', { name, value }),
       change: change && ticket ? withNotes(change, { ticket }) : change,
       is_watched: until_read,
+      sent_ms: 0,
+      first_verdict: Verdict.none,
       ...names,
     };
     const { recipients } = checkSignal(partition, command, momentOf(context, target));

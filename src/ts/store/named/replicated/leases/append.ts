@@ -3,12 +3,13 @@
 import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import { DedupMode } from '../../../../common/queue_api/message_fields.js';
 import type { SequenceRun } from '../../../../protocol/add_sequences.js';
-import type { SendCommand, SendResponse, SentMessage } from '../../../../protocol/messages.js';
+import type { QueueSettings, SendCommand, SentMessage, SentRows } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { LimitError } from '../../../../protocol/queues/send_limits.js';
 import type { GroupSequences } from '../../../shared/producer_sequences.js';
 import { checkRemembered } from '../changes/repeated_send.js';
 import { noteLastMessage } from '../schedules/last_messages.js';
+import { finishRows, hasVerdict, isPendingFor, originalOfResent, windowStartOf } from '../sources/sent_rows.js';
 import type { CommandContext } from './command.js';
 import { digestText } from './digests.js';
 import { MAX_BYTES_ID } from './limit_shares.js';
@@ -25,6 +26,13 @@ export interface SendState {
   readonly sequences: GroupSequences;
   readonly state_bytes: number;
   limitsAt(level: number): StateLimits;
+}
+
+/** The result of a send command. Its fields are those of a `SendResponse`. */
+export interface StoredSend {
+  readonly ids: number[];
+  readonly duplicates: boolean[];
+  readonly rows?: SentRows;
 }
 
 /** Refuses a send that does not fit in its partition's share of `max_bytes`. */
@@ -50,7 +58,7 @@ export function appendMessages(
   partition: Partition,
   send: SendCommand,
   now: CommandContext,
-): SendResponse {
+): StoredSend {
   const { messages } = send;
   const { wall_ms } = now;
   const { dedup, settings } = partition;
@@ -74,16 +82,23 @@ export function appendMessages(
   if (run?.refs.length) partition.makeRunReady(run, wall_ms);
   // This may use up positions. Doing it last keeps the ids of a send consecutive.
   for (const id of replaced) partition.control?.retire(id);
+  const duplicates = originals.map((original) => original !== undefined);
+  const rows = finishRows(partition, send, { ids, duplicates }, replaced, now);
   recordSequences(state, partition, send, ids, wall_ms);
-  return { ids, duplicates: originals.map((original) => original !== undefined) };
+  return rows === undefined ? { ids, duplicates } : { ids, duplicates, rows };
 }
 
 /** Whether a message is ready at once, in lane 0, and needs no other state than the window of `dedup_id`s. */
 function fitsRun({ settings }: Partition, message: SentMessage): boolean {
   const { due_ms, lane, dedup_mode, dedup_digest, retry, schedule, parent } = message;
-  if (message.may_have_run) return false;
-  if (dedup_mode !== DedupMode.window || (settings.keep_results && dedup_digest.length > 0)) return false;
+  if (message.may_have_run || message.outbox_id.length > 0 || message.row?.abort !== undefined) return false;
+  if (dedup_mode !== DedupMode.window || (keepsDedupIds(settings) && dedup_digest.length > 0)) return false;
   return due_ms === 0 && lane === 0 && retry === undefined && schedule === '' && parent === undefined;
+}
+
+/** Whether a queue finds each message by its `dedup_id` for as long as it has the message. */
+export function keepsDedupIds({ keep_results, stable_keys }: QueueSettings): boolean {
+  return keep_results || stable_keys;
 }
 
 /** Stores the messages that a send has stored in another copy of the partition, under the same ids, without limits. */
@@ -91,7 +106,7 @@ export function repeatSend(
   state: SendState,
   partition: Partition,
   send: SendCommand,
-  { ids, duplicates }: SendResponse,
+  { ids, duplicates }: StoredSend,
   now: CommandContext,
 ): void {
   partition.releaseDue(now);
@@ -102,6 +117,7 @@ export function repeatSend(
     else storeReturned(partition, send, index, now);
   }
   for (const id of replaced) partition.control?.retire(id);
+  finishRows(partition, send, { ids, duplicates }, replaced, now);
   recordSequences(state, partition, send, ids, now.wall_ms);
 }
 
@@ -146,7 +162,8 @@ function runsOf(messages: readonly SentMessage[], ids: readonly number[]): Seque
 }
 
 /** The id of the message that another one duplicates, or its index if it is in the same send. An unknown id is 0. */
-type Original = number | { readonly index: number };
+type Original = number | InSend;
+type InSend = { readonly index: number };
 
 /**
  * Finds the duplicates in a send, and checks that the other messages fit. Returns the original of each message, or
@@ -167,14 +184,18 @@ export function checkSend(
   const source_through = send.durable_source && partition.durable_sources.admit(send.durable_source, queue.name);
   const stored_through =
     kind === 'pub_copy' ? partition.copied_through : (source_through ?? partition.sources.get(send.source));
-  const new_digests = new Map<string, Original>();
-  let new_unique: Map<string, Original> | undefined;
+  const new_digests = new Map<string, InSend>();
+  let new_unique: Map<string, InSend> | undefined;
   let new_bytes = 0;
   // Below level 5, a running message counts although it has been aborted.
   const isPending = (id: number): boolean =>
     hasFeature(level, 'lasting_dedup_ids') ? partition.willRun(id) : partition.isUnsettled(id);
-  const originals = send.messages.map(({ record, sequence, dedup_digest, dedup_mode }, index) => {
-    if (stored_through !== undefined && sequence <= stored_through) return 0;
+  const originals = send.messages.map((message, index) => {
+    const { record, sequence, dedup_digest, dedup_mode, row } = message;
+    if (stored_through !== undefined && sequence <= stored_through)
+      return (row && partition.durable_sources.verdicts.find(send.durable_source?.id ?? '', sequence)?.message_id) ?? 0;
+    const earlier_copy = row && originalOfResent(partition, message);
+    if (earlier_copy !== undefined) return earlier_copy;
     const resent = cursorOf?.(sequence);
     if (resent === 0) {
       const detail = `sequence number ${sequence} is below the producer's settled_below, so it cannot be sent again`;
@@ -186,16 +207,19 @@ export function checkSend(
     const digest = has_no_window && dedup_mode === DedupMode.window ? '' : digestText(dedup_digest);
     if (dedup_mode !== DedupMode.window) {
       new_unique ??= new Map();
-      if (dedup_mode === DedupMode.pending) {
+      if (dedup_mode === DedupMode.pending && !hasVerdict(message)) {
         const in_send = new_unique.get(digest) ?? new_digests.get(digest);
-        const original = in_send ?? idsWithDigest(partition, dedup_digest, wall_ms).find(isPending);
+        if (in_send !== undefined && isPendingFor(send.messages[in_send.index], message)) return in_send;
+        // A lost cluster may have finished the message that a row would otherwise duplicate.
+        const suppresses = (id: number): boolean => isPending(id) && !(row && partition.mayHaveRun(id));
+        const original = idsWithDigest(partition, dedup_digest, wall_ms).find(suppresses);
         if (original !== undefined) return original;
       }
       new_unique.set(digest, { index });
     } else if (digest !== '') {
       const original = dedup.find(digest, wall_ms - settings.dedup_window_ms) ?? new_digests.get(digest);
-      if (original !== undefined) return original;
-      new_digests.set(digest, { index });
+      if (original !== undefined && !hasVerdict(message)) return original;
+      if (windowStartOf(message, wall_ms) > wall_ms - settings.dedup_window_ms) new_digests.set(digest, { index });
     }
     new_bytes += record.length;
     return undefined;
@@ -272,14 +296,17 @@ function store(
   else if (run !== undefined) run.add(ref);
   else partition.makeReady(ref);
   if (earlier !== undefined) replaced.push(earlier.id);
+  if (message.outbox_id.length > 0) partition.useControl().useOutboxIds().add(id, message.outbox_id);
   if (message.may_have_run) partition.useControl().may_have_run.add(id);
   if (retry !== undefined) partition.useControl().setRetries(id, retry);
   if (dedup_digest.length > 0) {
     const { settings, dedup, level } = partition;
     const has_window = dedup_mode === DedupMode.window;
-    if (has_window && settings.dedup_window_ms > 0) dedup.add(digestText(dedup_digest), id, now.wall_ms);
+    const start_ms = windowStartOf(message, now.wall_ms);
+    if (has_window && start_ms > now.wall_ms - settings.dedup_window_ms)
+      dedup.add(digestText(dedup_digest), id, start_ms);
     // A result can be read by its `dedup_id` for as long as the message stays.
-    if (!has_window || (settings.keep_results && hasFeature(level, 'lasting_dedup_ids')))
+    if (!has_window || (keepsDedupIds(settings) && hasFeature(level, 'lasting_dedup_ids')))
       partition.useControl().addDedupId(id, dedup_digest, dedup_mode, earlier);
   }
   if (message.schedule !== '') noteLastMessage(partition, message.schedule, id);

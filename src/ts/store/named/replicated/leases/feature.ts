@@ -13,7 +13,6 @@ import {
   decode,
   type PartitionCommand,
   type ReplayGroupCommand,
-  type SendResponse,
 } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { isWait } from '../../../../protocol/queues/workflows.js';
@@ -25,6 +24,7 @@ import { startAtFloor } from '../counter_floor.js';
 import { type AckOutcomes, ackWithSends } from '../forwarding/ack_with_sends.js';
 import { applyMoveStep } from '../moves/apply.js';
 import { applyScheduleCommand, applyScheduledSend } from '../schedules/apply.js';
+import { applyControls, type ControlsResult } from '../sources/controls.js';
 import { applyTimeReset } from '../time/reset.js';
 import type { StepResult } from '../workflows/journal_writer.js';
 import { applyContinue, restart } from '../workflows/restarts.js';
@@ -32,7 +32,7 @@ import { applySignal } from '../workflows/signals.js';
 import { countChildren } from '../workflows/spawns.js';
 import { applyFailure, applyStep } from '../workflows/steps.js';
 import { applyWait } from '../workflows/waits.js';
-import { appendMessages } from './append.js';
+import { appendMessages, type StoredSend } from './append.js';
 import { type CommandContext, HALF_SPEED, PARTITION_FORMAT, type StampedCommand, slowestWallMs } from './command.js';
 import { applyAbort } from './control/abort.js';
 import { grantLeases, type LeaseGrant } from './grant.js';
@@ -57,10 +57,11 @@ export interface PartitionResults {
   readonly reset_time: null;
   readonly move: null;
   readonly carry: null;
-  readonly send: SendResponse;
+  readonly send: StoredSend;
   readonly lease: readonly LeaseGrant[];
   readonly settle: boolean[];
   readonly ack_with_sends: AckOutcomes;
+  readonly controls: ControlsResult;
   readonly tick: Expired;
   readonly purge_matching: Purged;
   readonly step: StepResult;
@@ -224,8 +225,9 @@ function applyToPartition(
   if (forwarded?.target !== undefined)
     return partition.waiting_sends.removeThrough(forwarded.target, forwarded.through);
   if (drop_sends !== undefined) return partition.waiting_sends.drop(drop_sends);
-  if (delete_source !== '') return Number(partition.durable_sources.sequences.delete(delete_source));
-  if (forget_source !== undefined) return Number(partition.durable_sources.sequences.delete(forget_source.id));
+  if (delete_source !== '') return Number(partition.durable_sources.delete(delete_source));
+  if (forget_source !== undefined) return Number(partition.durable_sources.delete(forget_source.id));
+  if (command.controls !== undefined) return applyControls(partition, command.controls, now);
   if (command.returns !== undefined) return applyReturn(partition, command.returns, now);
   if (command.abort !== undefined) return applyAbort(partition, command.group_id, command.abort, now);
   const { step, signal, children_ended, notices_sent, abort_children, release_journals } = command;

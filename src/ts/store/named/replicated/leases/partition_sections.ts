@@ -33,6 +33,16 @@ const SECTIONS: Readonly<Record<string, PartitionSection>> = {
       partition.first_stable_id = reader.u64();
     },
   },
+  outbox_ids: {
+    isUsed: ({ control }) => (control?.outbox_ids?.rows.count ?? 0) > 0,
+    encode: ({ control }, writer) => control?.outbox_ids?.encode(writer),
+    decode: (partition, reader) => partition.useControl().useOutboxIds().decode(reader),
+  },
+  source_verdicts: {
+    isUsed: ({ durable_sources }) => !durable_sources.verdicts.is_empty,
+    encode: ({ durable_sources }, writer) => durable_sources.verdicts.encode(writer),
+    decode: ({ durable_sources }, reader) => durable_sources.verdicts.decode(reader),
+  },
   may_have_run: {
     isUsed: ({ control }) => control !== null && control.may_have_run.count > 0,
     encode: ({ control }, writer) => control?.may_have_run.encode(writer),

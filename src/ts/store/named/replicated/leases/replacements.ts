@@ -3,6 +3,7 @@ import { DedupMode } from '../../../../common/queue_api/message_fields.js';
 import type { SentMessage } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { formatMessageId } from '../../../../protocol/queues/ids.js';
+import { isStoredBeside } from '../../../../protocol/queues/verdicts.js';
 import type { SeriesEnd } from './control/unique_ids.js';
 import { digestText } from './digests.js';
 import type { LaneGroup } from './lanes/lane_group.js';
@@ -19,6 +20,8 @@ export interface Freed {
 
 /** The message that one with the mode `replace` would replace. */
 export function findReplaceable(partition: Partition, message: SentMessage, wall_ms: number): SeriesEnd | undefined {
+  // A row of an outbox that first replaced no message does not do so when it is sent again.
+  if (message.row !== undefined && isStoredBeside(message.row.verdict)) return undefined;
   const last = partition.control?.unique.findUnleased(message.dedup_digest);
   if (last === undefined || !partition.isUnsettled(last.id)) return undefined;
   // A replacement joins the end of the backlog, so constant sends would keep an overdue series from reaching a worker.

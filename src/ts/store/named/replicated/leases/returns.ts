@@ -74,6 +74,7 @@ export function storeReturned(partition: Partition, send: SendCommand, index: nu
   if (earlier_renewal !== 0 && renewalOf(group, id) === 0) useRenewals(group).set(id, earlier_renewal);
   if (dedup_digest.length > 0) partition.useControl().restoreDedupId(id, dedup_digest);
   if (retry !== undefined) partition.useControl().setRetries(id, retry);
+  if (message.outbox_id.length > 0) partition.useControl().useOutboxIds().add(id, message.outbox_id);
   // A copy that left below level 5 has lost some fields. The original record has them, if it is still in the history.
   group.enterAgain(original ?? copy, now.wall_ms);
   // A replay of the message may be running, and then owns the journal.

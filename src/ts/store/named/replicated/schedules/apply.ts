@@ -1,10 +1,10 @@
 /** Applies the commands of schedules. Like the whole state machine, it is deterministic. */
-import type { ScheduleCommand, ScheduleRun, SendCommand, SendResponse } from '../../../../protocol/messages.js';
+import type { ScheduleCommand, ScheduleRun, SendCommand } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import type { CheckedDefinition } from '../../../../protocol/queues/schedules.js';
 import { LimitError } from '../../../../protocol/queues/send_limits.js';
 import type { ChangeRecords } from '../changes/records.js';
-import { appendMessages, type SendState } from '../leases/append.js';
+import { appendMessages, type SendState, type StoredSend } from '../leases/append.js';
 import type { CommandContext } from '../leases/command.js';
 import type { Partition } from '../leases/partition.js';
 import { copyDefinition, SCHEDULES_BYTES_MAX, type Schedule, Schedules, sizeOfSchedule } from './state.js';
@@ -36,7 +36,7 @@ export function applyScheduledSend(
   send: SendCommand,
   command: ScheduleCommand,
   now: CommandContext,
-): SendResponse {
+): StoredSend {
   const { change } = command;
   if (change !== undefined && changes.find(change.key) !== undefined) throw outdated(command.name);
   checkScheduleCommand(partitions, partition, command, now.level);

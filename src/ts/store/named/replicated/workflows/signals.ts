@@ -3,6 +3,7 @@ import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import type { SignalCommand } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { JOURNAL_ENTRIES_MAX, SIGNAL_IDS_KEPT, UNREAD_SIGNALS_MAX } from '../../../../protocol/queues/limits.js';
+import { Verdict } from '../../../../protocol/queues/verdicts.js';
 import { checkLimit, StepKind } from '../../../../protocol/queues/workflows.js';
 import type { CommandContext } from '../leases/command.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
@@ -76,7 +77,7 @@ export function applySignal(partition: Partition, command: SignalCommand, now: C
     const wait = journals.waitOf(group, id);
     const is_awaited = wait?.kind === StepKind.signal && wait.name_hash === name_hash;
     // Below feature level 5, a wait pauses while the cluster is down, so it can last beyond its deadline.
-    const time_ms = !has_queues && is_awaited ? Math.min(now.wall_ms, wait.time_ms) : now.wall_ms;
+    const time_ms = !has_queues && is_awaited ? Math.min(now.wall_ms, wait.time_ms) : command.sent_ms || now.wall_ms;
     if (is_full && !(is_late && has_ended_wait)) addGap(journals, journal, signals, name_hash, time_ms);
     else if (!is_late)
       addRow(journals, journal, { name_hash, time_ms, id_hash: has_reads ? id_hash : 0 }, now.locate(command.record));
@@ -121,14 +122,17 @@ function findCopy(group: LeaseGroup, { id, name_hash, id_hash }: SignalCommand):
   return first && (first.is_late || first.is_gap);
 }
 
-function recipientOf(group: LeaseGroup, { id, name_hash }: SignalCommand, { wall_ms, level }: Moment): Recipient {
+function recipientOf(group: LeaseGroup, command: SignalCommand, { wall_ms, level }: Moment): Recipient {
+  const { id, name_hash, sent_ms, first_verdict } = command;
+  const was_late = first_verdict === Verdict.late;
   const journals = group.workflows?.journals;
   const journal = journals?.get(group, id);
-  if (journals === undefined || journal === undefined) return { group, signals: [], is_late: false, is_full: false };
+  if (journals === undefined || journal === undefined) return { group, signals: [], is_late: was_late, is_full: false };
   const [signals, entry] = [journals.entries.signalsOf(journal), journals.find(journal, name_hash)];
   const has_queues = hasFeature(level, 'signal_queues');
-  const has_ended = entry?.kind === StepKind.signal && (!entry.is_open || entry.time_ms < wall_ms);
-  const is_late = has_queues && has_ended && !awaitsAny(group, id, name_hash);
+  const has_ended = entry?.kind === StepKind.signal && (!entry.is_open || entry.time_ms < (sent_ms || wall_ms));
+  const is_late =
+    first_verdict === Verdict.none ? has_queues && has_ended && !awaitsAny(group, id, name_hash) : was_late;
   const unread = signals.filter(isUnread);
   // The first signal that ends a wait always fits, or unwanted signals could keep the workflow from ever continuing.
   const is_needed =

@@ -7,6 +7,7 @@ import { hasFeature } from '../../../../../common/queue_api/feature_levels.js';
 import { assert } from '../../../../../errors.js';
 import type { QueueSettings, RetrySettings } from '../../../../../protocol/messages.js';
 import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
+import { OutboxIds } from '../../sources/outbox_ids.js';
 import { Workflows } from '../../workflows/state.js';
 import { PositionSet } from '../collections/position_set.js';
 import type { LaneGroup } from '../lanes/lane_group.js';
@@ -48,6 +49,8 @@ export class JobControl {
   readonly may_have_run = new PositionSet();
   /** Null until a command has needed it. */
   workflows: Workflows | null = null;
+  /** Null until a queue with `stable_keys` has got a row of an outbox. */
+  outbox_ids: OutboxIds | null = null;
   readonly #retries = new RowTable(RETRIES);
   /** The rows from this id on may belong to messages that one command has removed in bulk. */
   #unswept_from = NONE;
@@ -63,6 +66,7 @@ export class JobControl {
     let bytes = this.unique.state_bytes + this.replaced.bytes + this.aborted.bytes + this.#retries.state_bytes;
     for (const { control } of this.#groups) bytes += control?.state_bytes ?? 0;
     bytes += this.returning_steps.state_bytes + this.may_have_run.bytes;
+    bytes += this.outbox_ids?.state_bytes ?? 0;
     return bytes + (this.workflows?.state_bytes ?? 0) + this.earlier.state_bytes + this.purged_delays.state_bytes;
   }
 
@@ -100,6 +104,12 @@ export class JobControl {
     if (previous === undefined || replaced !== undefined || !hasFeature(partition.level, 'lasting_dedup_ids')) return;
     this.earlier.add(previous.key, previous);
     if (partition.willRun(previous.key)) this.earlier.open(previous.key);
+  }
+
+  /** Returns `outbox_ids`, and creates it if necessary. */
+  useOutboxIds(): OutboxIds {
+    this.outbox_ids ??= new OutboxIds();
+    return this.outbox_ids;
   }
 
   /** Gives a message that comes back from a dead-letter queue its digest again, if the partition has forgotten that. */
@@ -222,7 +232,9 @@ export class JobControl {
     this.workflows?.review(id);
     const has_abort =
       hasFeature(this.#partition.level, 'lasting_aborts') && this.#groups.some(({ control }) => control?.isAborted(id));
-    if (has_abort || this.#retries.has(id) || this.#hasDedupId(id) || this.may_have_run.has(id)) this.forgetIfGone(id);
+    if (this.outbox_ids?.rows.has(id)) this.forgetIfGone(id);
+    else if (has_abort || this.#retries.has(id) || this.#hasDedupId(id) || this.may_have_run.has(id))
+      this.forgetIfGone(id);
   }
 
   /** Makes the next ticks look for the rows of messages or groups that were removed all at once. */
@@ -239,6 +251,7 @@ export class JobControl {
       this.#retries.refs,
       this.unique.newest.refs,
       this.earlier.rows.refs,
+      ...(this.outbox_ids === null ? [] : [this.outbox_ids.rows.refs]),
       ...(this.workflows?.tablesById() ?? []),
     ];
     for (const { control } of this.#groups) if (control !== null) tables.push(control.aborts.refs, control.times.refs);
@@ -284,6 +297,8 @@ export class JobControl {
     for (const { control } of this.#groups) control?.forget(id);
     if (this.may_have_run.has(id) && !this.#groups.some(({ dead }) => dead.firstWithId(id)))
       this.may_have_run.delete(id);
+    if (this.outbox_ids !== null && !this.#groups.some(({ dead }) => dead.count > 0 && dead.firstWithId(id)))
+      this.outbox_ids.forget(id);
     // A dead letter outlasts the history, and needs its settings and its `dedup_id` again after a redrive.
     const keeps_dedup_id = hasFeature(this.#partition.level, 'lasting_dedup_ids') && this.#hasDedupId(id);
     const is_dead = (keeps_dedup_id || this.#retries.has(id)) && this.#groups.some(({ dead }) => dead.firstWithId(id));
