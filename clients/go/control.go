@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// AbortOptions are the options of [Queue.Abort].
+// AbortOptions are the options of [Queue.Abort] and [Queue.AbortTx].
 type AbortOptions struct {
 	// Reason is a text that the status shows.
 	Reason string

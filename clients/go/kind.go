@@ -37,6 +37,11 @@ func (k Kind[T]) SendTx(ctx context.Context, tx Tx, body T, options ...SendOptio
 	return k.queue.SendTx(ctx, tx, body, k.mark(options)...)
 }
 
+// AbortTx is [Queue.AbortTx] for this kind.
+func (k Kind[T]) AbortTx(ctx context.Context, tx Tx, target Selector, options AbortOptions) error {
+	return k.queue.abortTx(ctx, tx, target, options, k.mark(nil))
+}
+
 // SendOnAck is [Queue.SendOnAck] for this kind.
 func (k Kind[T]) SendOnAck(handled Received, body T, options ...SendOption) error {
 	return k.queue.SendOnAck(handled, body, k.mark(options)...)

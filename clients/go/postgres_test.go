@@ -74,3 +74,37 @@ func TestRollbackFailsTheEarlierClaimsOfItsTransaction(t *testing.T) {
 	})
 	is(t, q.Result(ctx, must(q.Send(ctx, "a")).ID, nil), phxqueue.ErrMessageFailed)
 }
+
+// recordingTx notes the arguments of each query, and answers with a text.
+type recordingTx struct {
+	calls  [][]any
+	answer string
+}
+
+func (tx *recordingTx) QueryRow(_ context.Context, _ string, args ...any) *recordingTx {
+	tx.calls = append(tx.calls, args)
+	return tx
+}
+func (tx *recordingTx) Rollback(context.Context) error { return nil }
+func (tx *recordingTx) Scan(dest ...any) error         { *dest[0].(*string) = tx.answer; return nil }
+
+func TestAbortTxChecksItsArgumentsBeforeItUsesTheTransaction(t *testing.T) {
+	ctx, q := newQueue(t)
+	tx, valid := &recordingTx{}, phxqueue.Selector{DedupID: "7"}
+	for _, target := range []phxqueue.Selector{
+		{}, {Key: "k"}, {OutboxID: "7"}, {DedupID: "\xff"}, {OutboxID: "0a1b2c3d-4e5f-4000-8000-00000000002a", DedupID: "7"},
+	} {
+		is(t, q.AbortTx(ctx, phxqueue.Pgx(tx), target, phxqueue.AbortOptions{}), phxqueue.ErrInvalidArgument)
+	}
+	is(t, q.AbortTx(ctx, phxqueue.Pgx(tx), valid, phxqueue.AbortOptions{Group: ".."}), phxqueue.ErrInvalidArgument)
+	equal(t, len(tx.calls), 0)
+
+	target := phxqueue.Selector{DedupID: "7", Key: "😀", Tenant: "t"}
+	options := phxqueue.AbortOptions{Group: "g", Reason: "no", Force: true}
+	is(t, phxqueue.NewKind[string](q, "é").AbortTx(ctx, phxqueue.Pgx(tx), target, options), nil)
+	row := `{"abort":{"force":true,"group":"g","reason":"no"},"dedup_id":"2:\u00e9:7","key":"\ud83d\ude00","tenant":"t"}`
+	equal(t, tx.calls, [][]any{{q.Name(), row}})
+
+	tx.answer = "the active relay cannot send aborts"
+	is(t, q.AbortTx(ctx, phxqueue.Pgx(tx), valid, phxqueue.AbortOptions{}), phxqueue.ErrUpgradeRequired)
+}

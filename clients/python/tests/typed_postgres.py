@@ -8,7 +8,7 @@ from typing_extensions import assert_type
 
 import phxqueue
 import phxqueue.django
-from phxqueue.postgres import aclaim, ainstall, asend, claim, install, send
+from phxqueue.postgres import aabort, abort, aclaim, ainstall, asend, asignal, claim, install, send, signal
 
 
 def blocking(
@@ -21,6 +21,9 @@ def blocking(
         claim(scoped, message)
         assert_type(claim(session, message, work=session.flush), bool)
         send(session, queue, "text")  # type: ignore[misc]
+        abort(session, queue, dedup_id="d", tenant=1, reason="cancelled")
+        signal(scoped, "orders", "approved", True, outbox_id="id", id=1)
+        abort(session, queue, message_id="id")  # type: ignore[call-arg]
     with engine.begin() as connection:
         install(connection)
     with psycopg.connect() as driver, driver.transaction() as tx:
@@ -38,6 +41,8 @@ async def awaiting(
         assert_type(await aclaim(session, message), bool)
         assert_type(await aclaim(session, message, work=session.flush), bool)
         assert_type(await asend(scoped, "receipts", message.body), str)
+        await aabort(session, "orders", outbox_id="id")
+        await asignal(scoped, "orders", "approved", dedup_id="d")
         claim(session, message)  # type: ignore[arg-type]
     async with engine.begin() as connection:
         await ainstall(connection)

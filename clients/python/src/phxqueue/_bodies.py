@@ -174,7 +174,7 @@ def encode_message(codec: Codec[Body], body: Body, options: Mapping[str, Any], k
 
 def check_kind(kind: object) -> str:
     """Returns the name of a kind, or raises `invalid_argument`."""
-    return str(_check_key("kind", as_text(kind)))
+    return str(check_key("kind", as_text(kind)))
 
 
 def dedup_id_of_kind(kind: str, dedup_id: object) -> str:
@@ -336,8 +336,8 @@ def _encode_option(name: str, value: object) -> object:
         case "headers":
             return _encode_headers(as_mapping(value))
         case "tenant":
-            return None if value == "" else _check_key(name, as_tenant(value))
-    return _check_key(name, as_text(value))
+            return None if value == "" else check_key(name, as_tenant(value))
+    return check_key(name, as_text(value))
 
 
 def encode_retry(retry: object) -> Json:
@@ -363,7 +363,8 @@ def _encode_headers(headers: object) -> Json:
     return encoded
 
 
-def _check_key(name: str, text: object) -> object:
+def check_key(name: str, text: object) -> object:
+    """Returns a key or an id, or raises `invalid_argument`."""
     if not 1 <= (size := _size(name, text)) <= limits.KEY_BYTES_MAX:
         raise argument_error(f"{name} must have 1 to {limits.KEY_BYTES_MAX} bytes, but has {size}")
     return text

@@ -8,13 +8,25 @@ from typing import TYPE_CHECKING
 
 from ._claims import claim
 from ._connections import manage_connections
+from ._controls import aabort, abort, asignal, signal
 from ._sending import asend, send
 from ._settings import get_async_client, get_client
 
 if TYPE_CHECKING:
     from ._task_backend import TaskBackend as TaskBackend
 
-__all__ = ["asend", "claim", "get_async_client", "get_client", "manage_connections", "send"]
+__all__ = [
+    "aabort",
+    "abort",
+    "asend",
+    "asignal",
+    "claim",
+    "get_async_client",
+    "get_client",
+    "manage_connections",
+    "send",
+    "signal",
+]
 
 
 def __getattr__(name: str) -> object:

@@ -25,7 +25,7 @@ select message::text, is_numbered, code, error from (
     where source = s.number and sequence between s.sent_through + 1 and s.numbered_through offset 0) unconfirmed
   union all
   select queue, message, false, code, error from phxqueue.failed
-) unsent where queue = %s and strpos(message::text, %s) > 0 limit 1"""
+) unsent where queue = %s and strpos(message::text, %s) > 0"""
 
 
 @dataclass(frozen=True)
@@ -59,10 +59,16 @@ def find_unsent(alias: str, queue: str, dedup_id: str) -> UnsentRow | None:
     with open_cursor(alias) as cursor:
         # A body cannot contain this text, because its quotes are escaped.
         cursor.execute(_FIND, [queue, to_row_text({"dedup_id": dedup_id})[1:-1]])
-        if (row := cursor.fetchone()) is None:
-            return None
-    message, is_numbered, code, error = row
-    return UnsentRow(json.loads(message), is_numbered, None if code in QUEUE_REFUSALS else error)
+        rows = cursor.fetchall()
+    for text, is_numbered, code, error in rows:
+        if not is_control(message := json.loads(text)):
+            return UnsentRow(message, is_numbered, None if code in QUEUE_REFUSALS else error)
+    return None
+
+
+def is_control(row: Json) -> bool:
+    """Whether a row is an abort or a signal. Unlike the column `action`, this also works before a migration."""
+    return "abort" in row or "signal" in row
 
 
 @contextlib.contextmanager

@@ -24,10 +24,12 @@ from .._io import now
 from .._json import Json
 from .._limits import check_group, check_name
 from .._registrations import Registration, handlers_of
+from .._workflows.journal import decode_value
 from .._working.lease import Lease
 from .._working.message import AsyncMessage, BaseMessage, Message, result_fields
 from .._working.runners import await_call
 from .._working.settler import Settler
+from ..postgres._rows import ID_HEADER
 from . import _outbox as outbox
 from ._project import all_handlers
 from ._sending import DirectSend
@@ -36,7 +38,7 @@ from ._settings import get_client, get_settings
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
-__all__ = ["Outcome", "run_handler", "run_sent", "sent_messages"]
+__all__ = ["Outcome", "run_handler", "run_sent", "sent_aborts", "sent_messages", "sent_signals"]
 
 _RUNS_MAX = 10_000
 _LEASE_MS = 30_000
@@ -53,6 +55,15 @@ class Outcome:
     """The result of the ack, after its conversion to JSON and back."""
 
 
+@dataclass(frozen=True)
+class _Unsent:
+    queue: str
+    message: Json
+    remove: Callable[[], object]
+    # The place of its row in the outbox.
+    row_id: int = 0
+
+
 def sent_messages(queue: str | None = None) -> list[StoredMessage[Any]]:
     """Lists the messages that the test has sent, for one queue or for all, and that `run_sent` has not taken.
 
@@ -64,7 +75,18 @@ def sent_messages(queue: str | None = None) -> list[StoredMessage[Any]]:
         handlers = _handlers_for(registered, name, message)
         return StoredMessage({"queue": name, **message}, handlers[-1].codec if handlers else JSON)
 
-    return [to_stored(name, message) for name, message, _ in _pending() if queue in (None, name)]
+    return [to_stored(each.queue, each.message) for each in _pending() if queue in (None, each.queue)]
+
+
+def sent_aborts(queue: str | None = None) -> list[Json]:
+    """Lists the aborts that the test has added to the outbox, each with its `queue`, its selector and its options."""
+    return [each for each in _controls("abort") if queue in (None, each["queue"])]
+
+
+def sent_signals(queue: str | None = None) -> list[Json]:
+    """Like `sent_aborts`, for signals. Each also has its `name` and its decoded `value`."""
+    signals = (each for each in _controls("signal") if queue in (None, each["queue"]))
+    return [{**each, "value": decode_value(each.get("value"))} for each in signals]
 
 
 def run_handler(
@@ -92,16 +114,20 @@ def run_sent() -> list[Outcome]:
     """Runs the handlers and tasks of the messages that the test has sent, and of those that they send in turn.
 
     Each message runs once in each group, in the order of the sends and whatever its delay. The call raises the first
-    error of a handler. A message stays in `sent_messages` if its queue or kind has no handler.
+    error of a handler. A message stays in `sent_messages` if its queue or kind has no handler. It does not run in the
+    groups for which the test has aborted it.
     """
     registered = _registered()
     outcomes: list[Outcome] = []
-    while pending := [each for each in _pending() if _handlers_for(registered, each[0], each[1])]:
-        for queue, message, remove in pending:
+    while pending := [each for each in _pending() if _handlers_for(registered, each.queue, each.message)]:
+        for each in pending:
             if len(outcomes) >= _RUNS_MAX:
                 raise RuntimeError(f"the handlers still send messages after {_RUNS_MAX} calls")
-            remove()
-            outcomes += [_run(each, message) for each in _handlers_for(registered, queue, message)]
+            aborted = _aborted_groups(each)
+            each.remove()
+            for handler in _handlers_for(registered, each.queue, each.message):
+                if aborted.isdisjoint((None, check_group(handler.options.get("group")))):
+                    outcomes.append(_run(handler, each.message))
     return outcomes
 
 
@@ -113,15 +139,37 @@ def _handlers_for(registered: list[Registration], queue: str, message: Json) -> 
     return handlers_of(registered, queue, message.get("headers", {}).get(KIND_HEADER))
 
 
-def _pending() -> list[tuple[str, Json, Callable[[], object]]]:
-    """Returns the queue of each unsent message, the message, and a function that removes it."""
+def _pending() -> list[_Unsent]:
     alias = get_settings().database
     if not get_settings().has_outbox:
         sends = [each for _, each, _ in _open_transaction().run_on_commit if isinstance(each, DirectSend)]
-        return [(each.queue, each.message, functools.partial(_remove_callback, each)) for each in sends]
+        return [_Unsent(each.queue, each.message, functools.partial(_remove_callback, each)) for each in sends]
     with outbox.open_cursor(alias) as cursor:
-        cursor.execute("select queue, message::text, id from phxqueue.outbox order by id")
-        return [(queue, json.loads(text), functools.partial(_remove_row, queue, id)) for queue, text, id in cursor]
+        cursor.execute("select queue, message::text, id from phxqueue.outbox where action is null order by id")
+        rows = cursor.fetchall()
+    return [_Unsent(queue, json.loads(text), functools.partial(_remove_row, queue, id), id) for queue, text, id in rows]
+
+
+def _controls(action: str, after_id: int = 0) -> list[Json]:
+    if not get_settings().has_outbox:
+        return []
+    with outbox.open_cursor(get_settings().database) as cursor:
+        query = "select queue, message::text from phxqueue.outbox where action = %s and id > %s order by id"
+        cursor.execute(query, [action, after_id])
+        rows = [{"queue": queue, **json.loads(text)} for queue, text in cursor]
+    return [row.pop(action) | row for row in rows]
+
+
+def _aborted_groups(unsent: _Unsent) -> set[str | None]:
+    """Returns the groups of the later aborts that name a message. None stands for all groups."""
+
+    def names_it(abort: Json) -> bool:
+        if "outbox_id" in abort:
+            return bool(abort["outbox_id"] == unsent.message.get("headers", {}).get(ID_HEADER))
+        return all(abort.get(name) == unsent.message.get(name) for name in ("dedup_id", "key", "tenant"))
+
+    aborts = _controls("abort", unsent.row_id)
+    return {abort.get("group") for abort in aborts if abort["queue"] == unsent.queue and names_it(abort)}
 
 
 def _remove_callback(send: DirectSend) -> None:

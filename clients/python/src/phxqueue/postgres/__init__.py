@@ -1,4 +1,4 @@
-"""Claims and sends messages in the application's own PostgreSQL transaction, with psycopg or SQLAlchemy.
+"""Claims, sends, aborts and signals messages in the application's PostgreSQL transaction, with psycopg or SQLAlchemy.
 
     def book() -> None:
         session.add(Booking(cents=message.body["cents"]))
@@ -22,6 +22,7 @@ from .._tracing import SendSpans
 from .._working.message import BaseMessage
 from ._blocks import to_block
 from ._claims import begin_claim
+from ._controls import AbortOptions, SignalOptions, check_stored, to_abort, to_signal
 from ._handles import AsyncTransaction, Transaction, afetch, fetch
 from ._rows import check_queue_name, encode_row, to_insert
 from ._statements import FIND_FOREIGN_TABLE, INSTALL_SQL, Statement
@@ -30,7 +31,21 @@ from ._work import NO_WORK, WorkClaim
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
-__all__ = ["INSTALL_SQL", "AsyncTransaction", "Transaction", "aclaim", "ainstall", "asend", "claim", "install", "send"]
+__all__ = [
+    "INSTALL_SQL",
+    "AsyncTransaction",
+    "Transaction",
+    "aabort",
+    "abort",
+    "aclaim",
+    "ainstall",
+    "asend",
+    "asignal",
+    "claim",
+    "install",
+    "send",
+    "signal",
+]
 
 
 def claim(
@@ -91,6 +106,38 @@ async def asend(
         await afetch(tx, to_insert(name, message))
     spans.end(None)
     return outbox_id
+
+
+def abort(tx: Transaction, queue: str | QueueRef[Any], **options: Unpack[AbortOptions]) -> None:
+    """Like `Queue.abort`, but commits with the transaction of `tx`, and is repeated after a restore of the cluster.
+
+    Name the message by the `outbox_id` that `send` has returned, or by its `dedup_id`, `kind`, `key` and `tenant`.
+    If it is still in the outbox, it is never delivered. While the active relay is too old to send aborts, the call
+    raises `upgrade_required`.
+    """
+    check_stored(fetch(tx, to_abort(queue, options).statement))
+
+
+async def aabort(tx: AsyncTransaction, queue: str | QueueRef[Any], **options: Unpack[AbortOptions]) -> None:
+    """Like `abort`, for asyncio."""
+    check_stored(await afetch(tx, to_abort(queue, options).statement))
+
+
+def signal(
+    tx: Transaction, queue: str | QueueRef[Any], name: str, value: object = None, **options: Unpack[SignalOptions]
+) -> None:
+    """Like `Queue.signal`, but commits with the transaction of `tx`, and is repeated after a restore of the cluster.
+
+    Name the message as in `abort`. The call raises `upgrade_required` while the active relay is too old.
+    """
+    check_stored(fetch(tx, to_signal(queue, name, value, options).statement))
+
+
+async def asignal(
+    tx: AsyncTransaction, queue: str | QueueRef[Any], name: str, value: object = None, **options: Unpack[SignalOptions]
+) -> None:
+    """Like `signal`, for asyncio."""
+    check_stored(await afetch(tx, to_signal(queue, name, value, options).statement))
 
 
 def install(tx: Transaction) -> None:

@@ -119,9 +119,9 @@ def find_owner(tx: Any, *, is_async: bool) -> Any:
     tx = _unwrap(tx)
     if is_async:
         if not is_a(tx, "sqlalchemy.AsyncSession", "sqlalchemy.AsyncConnection", "psycopg.AsyncConnection"):
-            raise _handle_error(tx, "an async", "for a blocking one, call claim, send or install")
+            raise _handle_error(tx, "an async", "for a blocking one, call claim, send, abort, signal or install")
     elif not is_a(tx, "sqlalchemy.Session", "sqlalchemy.Connection", "psycopg.Connection", "psycopg2.connection"):
-        raise _handle_error(tx, "a blocking", "for asyncio, await aclaim, asend or ainstall")
+        raise _handle_error(tx, "a blocking", "for asyncio, await aclaim, asend, aabort, asignal or ainstall")
     return tx
 
 
