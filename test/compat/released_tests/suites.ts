@@ -15,8 +15,8 @@ export type Suite = { readonly [part in Part]?: { readonly folder: string; reado
 
 /** The tests of the TypeScript SDK. Six more run with nginx and the native engine. */
 export const SDK: Suite = {
-  quick: { folder: 'test/sdk', passed_min: 909 },
-  system: { folder: 'test/system/sdk', passed_min: 86 },
+  quick: { folder: 'test/sdk', passed_min: 1037 },
+  system: { folder: 'test/system/sdk', passed_min: 87 },
 };
 
 /** The tests of `phxqueue/postgres`. Four more run with PgBouncer. */
@@ -25,9 +25,9 @@ export const INBOX: Suite = {
   system: { folder: 'test/system/postgres', passed_min: 162 },
 };
 
-/** The tests of the Python client and its Django app. */
+/** The tests of the Python client and its Django app. 25 more run with Python 3.11 and more loopback addresses. */
 export const PYTHON_CLIENT: Suite = {
-  quick: { folder: 'clients/python/tests', passed_min: 829 },
+  quick: { folder: 'clients/python/tests', passed_min: 1030 },
   system: { folder: 'clients/python/tests/system', passed_min: 282 },
 };
 

@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import { postProtobuf } from '../../../harness/protobuf_http.js';
-import { ServeCluster, type ServeProcess } from '../../../harness/serve_cluster.js';
+import { PHXQUEUE, ServeCluster, type ServeProcess } from '../../../harness/serve_cluster.js';
 import { type Client, connect } from '../../../src/ts/client.js';
 import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { LEADER_HEADER } from '../../../src/ts/common/stream/stream_versions.js';
@@ -32,12 +32,14 @@ export class SecureCluster {
     this.ca_file = ca_file;
   }
 
-  static async start(): Promise<SecureCluster> {
+  /** Starts the nodes with the launcher of this checkout, or with that of another build. */
+  static async start(program = PHXQUEUE): Promise<SecureCluster> {
     const apiKey = newSecret();
     const cluster = await ServeCluster.start({ nodes: 0, env: { PHXQUEUE_ADMIN_KEY: apiKey } });
     try {
       const { ca_file, node: files } = await makeCertificates(join(cluster.folder, 'certificates'));
       const nodes = [await cluster.newNode(), await cluster.newNode(), await cluster.newNode()];
+      for (const node of nodes) node.program = program;
       const flags = [
         ...['--tls-ca', ca_file, '--tls-cert', files.cert_file, '--tls-key', files.key_file],
         ...['--api-tls-mode', 'allow', '--peers', nodes.map(({ address }) => address).join()],

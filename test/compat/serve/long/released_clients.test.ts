@@ -9,8 +9,9 @@ import { errorMessage } from '../../../../src/ts/errors.js';
 import { open } from '../../../sdk/client/fixture.js';
 import { scratchFolder } from '../../../support/folders.js';
 import { startCluster } from '../../../support/processes.js';
+import { SecureCluster } from '../../../system/clients/cluster.js';
 import { Driver } from '../../../system/clients/driver.js';
-import { readCases, runCase } from '../../../system/clients/runner.js';
+import { type Case, readCases, runCase, type Server } from '../../../system/clients/runner.js';
 import { CURRENT } from '../../deployment.js';
 import { loadRelease } from '../released_programs.js';
 
@@ -67,13 +68,23 @@ async function assertConforms(
   t.true(cases.some(({ title }) => title.startsWith(profile === 'full' ? 'workflows:' : 'leases:')));
   t.log(`${cases.length} cases`);
   const failures: string[] = [];
+  const run = (on: Server, each: Case): Promise<unknown> =>
+    runCase(on, driver, each).catch((error: unknown) => failures.push(`${each.title}: ${errorMessage(error)}`));
+  const node_cases = cases.filter((each) => each.server !== 'cluster');
   const runLane = async (): Promise<void> => {
-    for (let next = cases.shift(); next !== undefined; next = cases.shift()) {
-      const { title } = next;
-      await runCase(server, driver, next).catch((error: unknown) => failures.push(`${title}: ${errorMessage(error)}`));
-    }
+    for (let next = node_cases.shift(); next !== undefined; next = node_cases.shift()) await run(server, next);
   };
   await Promise.all(Array.from({ length: LANES }, runLane));
+  const cluster_cases = cases.filter((each) => each.server === 'cluster');
+  if (cluster_cases.length > 0) {
+    const cluster = await SecureCluster.start(node.program);
+    t.teardown(() => cluster.close());
+    // A case may kill a node, so it has the cluster to itself.
+    for (const each of cluster_cases) {
+      await cluster.restart();
+      await run(cluster, each);
+    }
+  }
   t.deepEqual(failures, []);
 }
 
