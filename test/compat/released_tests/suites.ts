@@ -22,13 +22,13 @@ export const SDK: Suite = {
 /** The tests of `phxqueue/postgres`. Four more run with PgBouncer. */
 export const INBOX: Suite = {
   quick: { folder: 'test/postgres', passed_min: 33 },
-  system: { folder: 'test/system/postgres', passed_min: 162 },
+  system: { folder: 'test/system/postgres', passed_min: 171 },
 };
 
-/** The tests of the Python client and its Django app. 25 more run with Python 3.11 and more loopback addresses. */
+/** The tests of the Python client and its Django app. 26 more need a newer Python or Django, or more loopback addresses. */
 export const PYTHON_CLIENT: Suite = {
   quick: { folder: 'clients/python/tests', passed_min: 1030 },
-  system: { folder: 'clients/python/tests/system', passed_min: 282 },
+  system: { folder: 'clients/python/tests/system', passed_min: 340 },
 };
 
 /** The tests and examples of the Go client, with their subtests. Both of its packages start a node. */
@@ -39,7 +39,7 @@ export const GO_CLIENT: Suite = {
 /** The tests of the command `phxqueue`. */
 export const CLI: Suite = {
   quick: { folder: 'test/cli/phxqueue', passed_min: 7 },
-  system: { folder: 'test/system/cli/phxqueue', passed_min: 80 },
+  system: { folder: 'test/system/cli/phxqueue', passed_min: 99 },
 };
 
 /** This file only checks which private modules import which. */
