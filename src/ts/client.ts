@@ -8,7 +8,7 @@ export { NonRetryableError, PhxQueueError } from './sdk/errors.js';
 export { toEventStream } from './sdk/event_stream.js';
 export { type HandleBatchEvent, type HandleEvent, queue_events, type SendEvent } from './sdk/events.js';
 export type { FollowOptions } from './sdk/follow.js';
-export { Group } from './sdk/group.js';
+export { Group, type ReplayOptions } from './sdk/group.js';
 export { type KindHandler, MessageKind, type SendTarget } from './sdk/kind.js';
 export type { PushInfo, PushOptions } from './sdk/push.js';
 export { Queue, type ReceiveOptions, type RedriveOptions } from './sdk/queue.js';

@@ -8,9 +8,25 @@ import type { Session } from './session.js';
 import type { GroupChanges, GroupInfo, NewGroupSettings, PurgeFilter, TenantInfo } from './settings.js';
 import { settingsRequest } from './settings_options.js';
 import { formatInstant, pathOf, toCamelCase, toSnakeCase } from './wire.js';
+import { namingUpgrade } from './workflows/errors.js';
+
+/** Options of `Group.replay`. */
+export interface ReplayOptions {
+  /**
+   * Leaves out the messages that the group has had, which suits a corrected filter.
+   * @default false
+   */
+  readonly onlySkipped?: boolean | undefined;
+  /**
+   * Gives the messages and their steps new idempotency keys, so that their work takes effect again: neither a provider nor
+   * the inbox skips it. The queue needs `stableKeys`.
+   * @default false
+   */
+  readonly newKeys?: boolean | undefined;
+}
 
 const TENANTS_OPTIONS = new OptionReader<{ readonly limit?: number }>('tenants', { limit: 'number' });
-const REPLAY_OPTIONS = new OptionReader<{ readonly onlySkipped?: boolean }>('replay', { onlySkipped: 'boolean' });
+const REPLAY_OPTIONS = new OptionReader<ReplayOptions>('replay', { onlySkipped: 'boolean', newKeys: 'boolean' });
 // biome-ignore format: the options share lines.
 const PUSH_OPTIONS = new OptionReader<PushOptions>('push', {
   url: 'value', secret: 'value', rotateSecret: 'boolean', rotationMs: 'number', headers: 'record', concurrency: 'number',
@@ -107,13 +123,21 @@ export class Group {
   }
 
   /**
-   * Delivers again the messages that became ready at or after `since`, and resolves to their number. With `onlySkipped`,
-   * it leaves out those that the group has had, which suits a corrected filter.
+   * Delivers again the messages that became ready at or after `since`, and resolves to their number. In a queue with
+   * `stableKeys`, it takes their dead letters in this group, and workflows keep their signals.
    */
-  async replay(since: Date | number, options?: { readonly onlySkipped?: boolean }): Promise<number> {
-    const only_skipped = REPLAY_OPTIONS.read(options).onlySkipped || undefined;
-    const request = { body: { since: formatInstant('since', since), only_skipped }, changeOf: this.#queue };
-    return (await this.#session.request<{ count: number }>('POST', `${this.#path}/replay`, request)).count;
+  async replay(since: Date | number, options?: ReplayOptions): Promise<number> {
+    const { onlySkipped, newKeys } = REPLAY_OPTIONS.read(options);
+    const body = {
+      since: formatInstant('since', since),
+      only_skipped: onlySkipped || undefined,
+      new_keys: newKeys || undefined,
+    };
+    const reply = this.#session.request<{ count: number }>('POST', `${this.#path}/replay`, {
+      body,
+      changeOf: this.#queue,
+    });
+    return (await namingUpgrade('newKeys', 'new_keys', reply, 8)).count;
   }
 
   /**

@@ -15,7 +15,7 @@ from ._delivery import QueueRef, SessionOwner
 from ._errors import PhxQueueError, argument_error, logger, needing_level
 from ._json import Json, to_json
 from ._limits import check_name
-from ._options import as_number, as_tenant, as_text, read_settings, to_instant
+from ._options import as_number, as_tenant, as_text, read_flag, read_settings, to_instant
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -107,15 +107,27 @@ class BaseGroup:
         return self._client._session.count(f"{self._path}/purge", fields, change_of=self._queue_path)
 
     @operation
-    def replay(self, since: datetime, *, only_skipped: bool = False) -> Future[int]:
+    def replay(self, since: datetime, *, only_skipped: bool = False, new_keys: bool = False) -> Future[int]:
         """Delivers again the messages that became ready at or after `since`. Returns their number.
 
         With `only_skipped`, it leaves out those that the group has had, which suits a corrected filter.
+        With `new_keys`, the messages and their steps get new idempotency keys, so that their work takes effect again.
+        That needs a queue with `stable_keys`.
         """
         body: Json = {"since": to_instant("since", since)}
         if only_skipped:
             body["only_skipped"] = True
-        return self._client._session.count(f"{self._path}/replay", body, change_of=self._queue_path)
+        if read_flag("new_keys", new_keys):
+            body["new_keys"] = True
+        session, request = self._client._session, to_json(body)
+
+        async def replay() -> int:
+            with needing_level(8, "new_keys" if "new_keys" in body else None):
+                path = f"{self._path}/replay"
+                reply = await session.transport.request("POST", path, request, change_of=self._queue_path)
+                return int(reply["count"])
+
+        return session.call(replay)
 
     @operation
     def tenants(self, limit: int = 100) -> Future[list[Json]]:

@@ -20,7 +20,17 @@ from ._json import Json, to_json, well_formed
 from ._kind import AsyncMessageKind, KindHandler, MessageKind, to_routes
 from ._limits import check_name
 from ._message_calls import KindOrQueue, as_reason, to_query
-from ._options import as_boolean, as_choice, as_tenant, as_text, read_integer, read_settings, to_instant, to_seconds
+from ._options import (
+    as_boolean,
+    as_choice,
+    as_tenant,
+    as_text,
+    read_flag,
+    read_integer,
+    read_settings,
+    to_instant,
+    to_seconds,
+)
 from ._session import release_all
 from ._working.job import Batching, Job
 from ._working.kind_router import UNKNOWN_KIND_MS, KindRouter
@@ -168,18 +178,21 @@ class BaseQueue(KindOrQueue[Body]):
 
     @operation
     def redrive_dead_letters(
-        self, *, from_step: str | None = None, **selection: Unpack[DeadLetterSelection]
+        self, *, from_step: str | None = None, new_keys: bool = False, **selection: Unpack[DeadLetterSelection]
     ) -> Future[int]:
         """Delivers dead letters again with their attempts reset, and returns their number.
 
         One that blocks its key runs before the later messages of that key.
         A workflow that has recorded the step `from_step` runs it again, and the steps that could depend on it.
+        With `new_keys`, the messages get new idempotency keys, so that their work takes effect again. Recorded steps
+        stay. That needs a queue with `stable_keys`.
         """
         step = {} if from_step is None else {"from_step": limits.check_step_name(from_step)}
-        session, request = self._client._session, to_json({**_check_selection(selection), **step})
+        keys = {"new_keys": True} if read_flag("new_keys", new_keys) else {}
+        session, request = self._client._session, to_json({**_check_selection(selection), **step, **keys})
 
         async def redrive() -> int:
-            with needing_level(5, "from_step" if step else None):
+            with needing_level(8, "new_keys") if keys else needing_level(5, "from_step" if step else None):
                 path = f"{self._path}/dead-letters/redrive"
                 return int((await session.transport.request("POST", path, request, change_of=self._path))["count"])
 

@@ -7,6 +7,7 @@ import { act } from '../components/feedback.js';
 import { Choice, Field, type FieldReader } from '../components/fields.js';
 import { formatNumber, plural } from '../format.js';
 import { may } from '../session.js';
+import { NewKeys, newKeysIn } from './new_keys.js';
 
 /** A message can be dead in several groups, so a dead letter is named by both. */
 export type Letter = Pick<ListedMessage, 'id' | 'group' | 'blocks_key'>;
@@ -17,7 +18,7 @@ export interface LetterFilter {
   readonly reason?: string | undefined;
 }
 
-type Selection = LetterFilter & { readonly from_step?: string | undefined } & (
+type Selection = LetterFilter & { readonly from_step?: string | undefined; readonly new_keys?: true | undefined } & (
     | { readonly ids: string[] }
     | { readonly all: true }
   );
@@ -101,22 +102,48 @@ export function RedriveFromStep(props: { queue: string; id: string; status: Mess
   );
 }
 
+/** The button that redrives one message of a queue with `stable_keys` under new idempotency keys. */
+export function RedriveWithNewKeys({
+  queue,
+  id,
+  group,
+}: { queue: string } & Pick<Letter, 'id' | 'group'>): JSX.Element {
+  const submit = (): Promise<string> => apply(queue, 'redrive', [{ group, ids: [id], new_keys: true }]);
+  const dialog = (
+    <FormDialog title="Redrive with new keys" verb="Redrive" submit={submit}>
+      <p>
+        The message gets new idempotency keys, so neither a provider nor the inbox skips its work, even if that has
+        taken effect before. A workflow keeps its recorded steps, and runs only the others.
+      </p>
+    </FormDialog>
+  );
+  return (
+    <DialogButton class="small" dialog={dialog}>
+      Redrive with new keys
+    </DialogButton>
+  );
+}
+
 /** The buttons for all dead letters that a filter selects. */
 export function AllActions(props: {
   queue: string;
   filter: LetterFilter;
   can_drop: boolean;
+  /** Whether the queue has `stable_keys`. */
+  can_renew: boolean;
   /** Whether some of the dead letters may block their keys. */
   may_block: boolean;
 }): JSX.Element {
-  const { queue, filter, can_drop, may_block } = props;
+  const { queue, filter, can_drop, can_renew, may_block } = props;
   const { group, reason } = filter;
   const selections: Selection[] = [{ ...filter, all: true }];
   const owner = group === undefined ? queue : `the group ${group}`;
   const what = `all ${reason === undefined ? '' : 'matching '}dead letters of ${owner}`;
   const scope = reason !== undefined && <p>This applies to every dead letter whose last error contains “{reason}”.</p>;
   const submit = (field: FieldReader): Promise<string> =>
-    apply(queue, 'redrive', [{ ...filter, all: true, from_step: field('from_step') || undefined }]);
+    apply(queue, 'redrive', [
+      { ...filter, all: true, from_step: field('from_step') || undefined, new_keys: newKeysIn(field) },
+    ]);
   const redrive = (
     <FormDialog title={`Redrive ${what}`} verb="Redrive" submit={submit}>
       <p>
@@ -132,6 +159,7 @@ export function AllActions(props: {
         placeholder="None"
         hint="A workflow runs this step again, and the later ones that could depend on it."
       />
+      {can_renew && <NewKeys />}
     </FormDialog>
   );
   const drop = (

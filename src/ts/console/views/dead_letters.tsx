@@ -122,6 +122,7 @@ export function DeadLetters({ queue: entry }: { queue: Queue }): JSX.Element {
           queue={queue}
           filter={{ group, reason }}
           can_drop={rows.length > 0}
+          can_renew={entry.stable_keys === true}
           may_block={blocked_keys > 0 || has_blockers}
         />
       )}

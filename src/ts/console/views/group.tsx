@@ -31,7 +31,7 @@ export function GroupView({ queue: info, name }: { queue: Queue; name: string })
           <HoldBadges {...group} />
         </h2>
         {may('admin', queue) && (
-          <GroupActions queue={queue} group={group}>
+          <GroupActions queue={queue} group={group} stable_keys={info.stable_keys === true}>
             <DialogButton class="small" dialog={<EditGroupSettings queue={info} group={group} />}>
               Edit settings
             </DialogButton>

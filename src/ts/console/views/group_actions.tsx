@@ -9,6 +9,7 @@ import { act } from '../components/feedback.js';
 import { Field, type FieldReader, TimeField } from '../components/fields.js';
 import { plural } from '../format.js';
 import { go, linkTo } from '../router.js';
+import { NewKeys, newKeysIn } from './new_keys.js';
 
 /** The time that the replay dialog proposes lies this far back. */
 const REPLAY_DEFAULT_MS = 3_600_000;
@@ -18,8 +19,18 @@ interface GroupProps {
   readonly group: Group;
 }
 
+interface ReplayProps extends GroupProps {
+  /** The setting of the queue. */
+  readonly stable_keys: boolean;
+}
+
 /** The buttons that pause, replay, purge and delete a group, after any further ones in `children`. */
-export function GroupActions({ queue, group, children }: GroupProps & { children?: ComponentChildren }): JSX.Element {
+export function GroupActions({
+  queue,
+  group,
+  stable_keys,
+  children,
+}: ReplayProps & { children?: ComponentChildren }): JSX.Element {
   const { name, paused, held_until, held_tenants = 0 } = group;
   const post = (action: string, done: string) => async (): Promise<string> => {
     await request('POST', queuePath(queue, 'groups', name, action));
@@ -37,7 +48,7 @@ export function GroupActions({ queue, group, children }: GroupProps & { children
       <button type="button" class="small" onClick={act(paused ? resume : post('pause', 'Paused'))}>
         {paused ? 'Resume' : 'Pause'}
       </button>
-      <DialogButton class="small" dialog={<Replay queue={queue} group={group} />}>
+      <DialogButton class="small" dialog={<Replay queue={queue} group={group} stable_keys={stable_keys} />}>
         Replay
       </DialogButton>
       <DialogButton class="small" dialog={<Purge queue={queue} group={name} />}>
@@ -50,10 +61,10 @@ export function GroupActions({ queue, group, children }: GroupProps & { children
   );
 }
 
-function Replay({ queue, group: { name } }: GroupProps): JSX.Element {
+function Replay({ queue, group: { name }, stable_keys }: ReplayProps): JSX.Element {
   const submit = async (field: FieldReader): Promise<string> => {
-    const since = new Date(field('since')).toISOString();
-    const { count } = await request<{ count: number }>('POST', queuePath(queue, 'groups', name, 'replay'), { since });
+    const body = { since: new Date(field('since')).toISOString(), new_keys: newKeysIn(field) };
+    const { count } = await request<{ count: number }>('POST', queuePath(queue, 'groups', name, 'replay'), body);
     return `Replayed ${plural(count, 'message')}.`;
   };
 
@@ -61,12 +72,15 @@ function Replay({ queue, group: { name } }: GroupProps): JSX.Element {
     <FormDialog title={`Replay the group ${name}`} verb="Replay" confirm_name={queue} submit={submit}>
       <p>The group's workers receive again every message since this time that is still in the queue's history.</p>
       <p>
-        A replayed workflow loses its signals and repeats all its steps, whether it has finished or is still waiting.
+        {stable_keys
+          ? 'A replayed workflow repeats its steps, whether it has finished or is still waiting. A message that was sent with stable keys keeps its signals, and its dead letter leaves the list.'
+          : 'A replayed workflow loses its signals and repeats all its steps, whether it has finished or is still waiting.'}
       </p>
       <p>
         The PostgreSQL inbox skips claimed messages. To repeat their work, see "Redo claimed messages" in the manual.
       </p>
       <TimeField label="Since" name="since" initial={clusterNow() - REPLAY_DEFAULT_MS} />
+      {stable_keys && <NewKeys />}
     </FormDialog>
   );
 }

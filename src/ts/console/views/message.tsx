@@ -18,7 +18,7 @@ import { type FoundMessage, useMessage } from '../message_status.js';
 import { go, linkTo } from '../router.js';
 import { may, mayReadSome } from '../session.js';
 import { BlockerNotice } from './blocked_keys.js';
-import { DeadLetterActions, mayRedrive, RedriveFromStep } from './dead_letter_actions.js';
+import { DeadLetterActions, mayRedrive, RedriveFromStep, RedriveWithNewKeys } from './dead_letter_actions.js';
 import { Children, SendSignal } from './workflow.js';
 
 /** The view of a message. It polls, so the user can watch a redriven message being handled. */
@@ -79,6 +79,7 @@ function StatusActions({ queue, id, status }: { queue: Queue; id: string; status
       <>
         <DeadLetterActions queue={queue.name} letters={[{ id, group, blocks_key }]} can_drop={state === 'dead'} />
         <RedriveFromStep queue={queue.name} id={id} status={status} />
+        {queue.stable_keys && <RedriveWithNewKeys queue={queue.name} id={id} group={group} />}
       </>
     );
   }

@@ -184,7 +184,7 @@ export function isTooOld({ code, message, field }: PhxQueueError): boolean {
 }
 
 /** Says what to do about a request that an older server has refused as malformed. */
-export function toUpgradeError(cause: PhxQueueError, what: string, level: 5 | 6 | 7 = 5): PhxQueueError {
+export function toUpgradeError(cause: PhxQueueError, what: string, level: 5 | 6 | 7 | 8 = 5): PhxQueueError {
   if (cause.code === 'upgrade_required') return cause;
   const problem = `${what} needs release 0.${level}.0 and feature level ${level} on the server: upgrade it`;
   return new PhxQueueError('upgrade_required', problem, { status: cause.status, cause });
@@ -195,7 +195,7 @@ export function namingUpgrade<Reply>(
   what: string,
   field: string,
   reply: Promise<Reply>,
-  level?: 5 | 6 | 7,
+  level?: 5 | 6 | 7 | 8,
 ): Promise<Reply> {
   return reply.catch((error: unknown) => {
     throw error instanceof PhxQueueError && error.field === field && isTooOld(error)

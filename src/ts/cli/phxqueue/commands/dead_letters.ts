@@ -42,6 +42,7 @@ interface Selection extends ClientOptions, ConfirmOptions {
   readonly all?: boolean;
   readonly reason?: string;
   readonly fromStep?: string;
+  readonly newKeys?: true;
 }
 
 interface ListOptions extends ClientOptions, PagingOptions, KindOptions, Pick<Selection, 'group' | 'reason'> {
@@ -100,6 +101,10 @@ export function register(program: Command): void {
     .option(
       '--from-step <name>',
       'Run this step again, and those that could depend on it. A message without it is redriven as usual.',
+    )
+    .option(
+      '--new-keys',
+      'Give the messages new idempotency keys, so that their work takes effect again. Recorded steps stay. The queue needs --stable-keys.',
     )
     .action(async (queue: string, ids: string[], options: Selection) => {
       checkSelection(ids, options);
@@ -184,7 +189,7 @@ async function apply(
   options: Selection,
 ): Promise<void> {
   const path = queuePath(queue, 'dead-letters', action);
-  const { group, reason, fromStep: from_step } = options;
+  const { group, reason, fromStep: from_step, newKeys: new_keys } = options;
   const all = ids.length === 0;
   const selections: object[] = all ? [{ all }] : [];
   for (let start = 0; start < ids.length; start += BATCH_MESSAGES_MAX) {
@@ -201,7 +206,7 @@ async function apply(
       ]);
     await withElapsedTime('Waiting for the server', async () => {
       for (const selection of selections) {
-        const body = { group, reason, from_step, ...selection };
+        const body = { group, reason, from_step, new_keys, ...selection };
         const request = { body, changeOf: queue, waitMs: all ? ALL_MS_MAX : 0 };
         count += (await api.request<{ count: number }>('POST', path, request)).count;
       }

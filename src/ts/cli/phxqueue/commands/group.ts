@@ -18,8 +18,16 @@ import { addSettings, GROUP_CHANGES, GROUP_SETTINGS, givenSettings } from '../se
 import { integerParser, parseTime } from '../values.js';
 import { addPushCommands } from './push.js';
 
-const REPLAY_EFFECTS = `Workflows start again without their signals, even finished ones.
-The PostgreSQL inbox skips claimed messages: see "Redo claimed messages" in docs/reference/postgres.md.`;
+const INBOX_EFFECT =
+  'The PostgreSQL inbox skips claimed messages: see "Redo claimed messages" in docs/reference/postgres.md.';
+const REPLAY_EFFECTS = `Workflows start again without their signals, even finished ones.\n${INBOX_EFFECT}`;
+const STABLE_REPLAY_EFFECTS = `Workflows start again, even finished ones. A message that was sent with stable_keys keeps its signals, and its dead letter leaves the list.\n${INBOX_EFFECT}`;
+
+interface ReplayOptions extends ClientOptions {
+  readonly since: string | number;
+  readonly onlySkipped?: true;
+  readonly newKeys?: true;
+}
 
 interface TenantJson {
   readonly name: string;
@@ -139,7 +147,9 @@ export function register(program: Command): void {
 
   add('replay', {
     summary: 'Deliver earlier messages to a group again.',
-    details: `The replay reaches back as far as the queue has kept its history. ${REPLAY_EFFECTS}`,
+    details: `The replay reaches back as far as the queue has kept its history. Workflows start again, even finished ones.
+      With --stable-keys on the queue, they keep their signals, and the replay takes the dead letters that it covers.
+      ${INBOX_EFFECT}`,
     examples: [
       'phxqueue group replay orders billing --since 2h',
       'phxqueue group replay orders billing --since 2030-01-31T09:00:00Z',
@@ -147,31 +157,37 @@ export function register(program: Command): void {
   })
     .requiredOption('--since <time>', 'A time with its zone, or a duration before now. Required.', parseSince)
     .option('--only-skipped', 'Leave out the messages that the group has had, as after you have corrected its kinds.')
-    .action(
-      async (queue: string, group: string, options: ClientOptions & { since: string | number; onlySkipped?: true }) => {
-        const since = typeof options.since === 'string' ? options.since : await instantAgo(options, options.since);
-        const {
-          history_since = '',
-          history_cut_by = '',
-          history_cut_at = '',
-        } = await withApi(options, (api) =>
-          api.request<{ history_since?: string; history_cut_by?: string; history_cut_at?: string }>(
-            'GET',
-            queuePath(queue),
-          ),
-        );
-        const reply = await post(options, queuePath(queue, 'groups', group, 'replay'), {
-          body: { since, only_skipped: options.onlySkipped },
-          changeOf: queue,
-        });
-        printResult(options, reply, () => print(`Replaying ${formatCount(reply.count, 'message')} to ${group}.`));
-        if (!options.json && !options.onlySkipped && reply.count > 0) printError(REPLAY_EFFECTS);
-        if (Date.parse(history_since) > Date.parse(since))
-          printError(`The history of ${queue} has no message from before ${history_since}.`);
-        if (Date.parse(history_cut_at) >= Date.parse(since))
-          printWarning(describeHistoryCut(history_cut_by, history_cut_at));
-      },
-    );
+    .option(
+      '--new-keys',
+      'Give the messages and their steps new idempotency keys, so that their work takes effect again. The queue needs --stable-keys.',
+    )
+    .action(async (queue: string, group: string, options: ReplayOptions) => {
+      const since = typeof options.since === 'string' ? options.since : await instantAgo(options, options.since);
+      const {
+        history_since = '',
+        history_cut_by = '',
+        history_cut_at = '',
+        stable_keys = false,
+      } = await withApi(options, (api) =>
+        api.request<{
+          history_since?: string;
+          history_cut_by?: string;
+          history_cut_at?: string;
+          stable_keys?: boolean;
+        }>('GET', queuePath(queue)),
+      );
+      const reply = await post(options, queuePath(queue, 'groups', group, 'replay'), {
+        body: { since, only_skipped: options.onlySkipped, new_keys: options.newKeys },
+        changeOf: queue,
+      });
+      printResult(options, reply, () => print(`Replaying ${formatCount(reply.count, 'message')} to ${group}.`));
+      if (!options.json && !options.onlySkipped && !options.newKeys && reply.count > 0)
+        printError(stable_keys ? STABLE_REPLAY_EFFECTS : REPLAY_EFFECTS);
+      if (Date.parse(history_since) > Date.parse(since))
+        printError(`The history of ${queue} has no message from before ${history_since}.`);
+      if (Date.parse(history_cut_at) >= Date.parse(since))
+        printWarning(describeHistoryCut(history_cut_by, history_cut_at));
+    });
 
   add('purge', {
     summary: "Discard a group's messages, except its dead letters.",
