@@ -112,6 +112,7 @@ function leftIn(partition: Partition): string {
     tenants: partition.delayed_tenant_bytes,
     outcomes: shared?.groups.some(({ outcomes }) => outcomes.state_bytes > 0),
     ends: shared?.groups.some(({ ends }) => ends?.state_bytes),
+    renewals: shared?.groups.some(({ renewals }) => renewals?.state_bytes),
     control: control?.state_bytes,
     workflows: control?.workflows?.state_bytes,
     ended_journals: control?.workflows?.journals.ended_bytes,

@@ -18,6 +18,11 @@ const KINDS = {
   leased: 'first',
   /** By job: its position while a replay has yet to clear its journal. */
   replayed: 'first',
+  /** By job: the renewals with which it has died, and the one that a replay has yet to give it. */
+  died_with: 'first',
+  renewing: 'first',
+  /** By job: a redrive has renewed it, so a replay without `new_keys` may keep its journal. */
+  keeps_journal: 'first',
   /** By job: the position at which it has died with `strict_order`, for as long as its key must wait for it. */
   failed_at: 'first',
   /** By job: when it last ended from level 5 on. */

@@ -1,4 +1,5 @@
 /** The actions of operators. Each aims at a job that it can affect, and sometimes at any job. */
+import { hasFeature } from '../../../../src/ts/common/queue_api/feature_levels.js';
 import { sleep } from '../../../../src/ts/common/time/environment.js';
 import { definitionOf } from '../../../store/named/schedules/fixture.js';
 import { publicId } from './rules/forwarding.js';
@@ -24,18 +25,25 @@ function aimed(fits: (job: Job) => unknown, act: (world: World, target: Target) 
 const isOpen = ({ is_open }: Job): boolean => is_open;
 const isDead = ({ dead_letters, status }: Job): boolean => dead_letters > 0 || status?.outcome === 'dead_lettered';
 
-const redrive = aimed(isDead, async ({ client, random }, { job, queue, group, id }) => {
+function wantsNewKeys({ random }: World, { partition }: Job): boolean {
+  return partition.settings.stable_keys && random.chance(0.4);
+}
+
+const redrive = aimed(isDead, async (world, { job, queue, group, id }) => {
+  const { client, random } = world;
+  const new_keys = wantsNewKeys(world, job);
   const ids = random.chance(0.6) ? [id] : undefined;
   if (job.partition.settings.dead_letter_queue === '')
-    return client.admin.redrive(queue, group, ids ? { ids } : { all: true });
-  return client.status.returnDeadLetters(await client.catalog.getQueue(queue), [group], { ids });
+    return client.admin.redrive(queue, group, ids ? { ids, new_keys } : { all: true, new_keys });
+  return client.status.returnDeadLetters(await client.catalog.getQueue(queue), [group], { ids, new_keys });
 });
 
 const drop = aimed(isDead, ({ client }, { queue, group, id }) => client.admin.drop(queue, group, { ids: [id] }));
 
 const replay = aimed(
   ({ original }) => original,
-  ({ client }, { job, queue, group }) => client.admin.replay(queue, group, job.original?.time_ms ?? 0),
+  (world, { job, queue, group }) =>
+    world.client.admin.replay(queue, group, job.original?.time_ms ?? 0, {}, { new_keys: wantsNewKeys(world, job) }),
 );
 
 const purge = aimed(isOpen, ({ client, random }, { job, queue, group }) => {
@@ -121,6 +129,12 @@ function order(world: World): Promise<unknown> {
   return client.catalog.updateQueue(queue, settings);
 }
 
+/** Turns `stable_keys` on, so that a queue has messages from before and after the setting. */
+function stabilize(world: World): Promise<unknown> | undefined {
+  if (!hasFeature(world.level, 'stable_keys')) return undefined;
+  return world.client.catalog.updateQueue(world.pickQueue(), { stable_keys: true });
+}
+
 function stall(world: World): void {
   world.is_stalled = world.random.chance(0.5);
 }
@@ -142,5 +156,6 @@ export const OPERATOR_ACTIONS: Record<string, [number, Action]> = {
   regroup: [0.5, regroup],
   limit: [1, limit],
   order: [1.5, order],
+  stabilize: [0.1, stabilize],
   stall: [2, stall],
 };

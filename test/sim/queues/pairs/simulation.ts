@@ -13,6 +13,7 @@ import { checkCauses } from './rules/causes.js';
 import { checkBacklogs, checkLeases } from './rules/delivery.js';
 import { checkArrivals, followDeadLetters, noteSends } from './rules/forwarding.js';
 import { checkHistory, checkPending } from './rules/lifetimes.js';
+import { checkRenewals, checkStableReplays } from './rules/replays.js';
 import { checkRuns, noteSettledRuns } from './rules/schedules.js';
 import { checkBlockedKeys, checkStrictOrder } from './rules/strict_order.js';
 import { checkChildren, checkJournals, checkWaits } from './rules/workflows.js';
@@ -25,7 +26,8 @@ const ACTIONS_PER_RUN = 300;
 // biome-ignore format: the names share lines. Later rules use the facts that earlier ones have noted.
 const RULES = [
   noteSends, checkCauses, checkLeases, checkBacklogs, checkArrivals, followDeadLetters, checkStrictOrder, checkBlockedKeys,
-  checkChildren, checkJournals, checkWaits, checkRuns, noteSettledRuns, checkHistory, checkPending,
+  checkRenewals, checkStableReplays, checkChildren, checkJournals, checkWaits, checkRuns, noteSettledRuns, checkHistory,
+  checkPending,
 ];
 
 const STORE_ACTIONS: Record<string, [number, Action]> = {
@@ -58,6 +60,7 @@ async function createQueues({ client, clock, random, level }: World): Promise<vo
       history_ms: random.pick([0, 700, 2_000, 5_000]),
       dead_letter_queue: random.pick(['', '', DEAD]),
       keep_results: level >= 3 && random.chance(0.5),
+      stable_keys: hasFeature(level, 'stable_keys') && random.chance(0.6),
     };
     const strict_order = hasFeature(level, 'strict_order') && settings.dead_letter_queue === '' && random.chance(0.7);
     await clock.finish(client.catalog.createQueue(name, { strict_order, ...settings }));

@@ -117,7 +117,9 @@ function checkRestored(world: World, store: VirtualStore, earlier: readonly Job[
     if (was.is_open && was.is_aborted) noteEnd(was, ['aborted'], observer.facts);
     else if (was.is_open)
       observer.check(is?.is_open || is?.status?.outcome === 'replaced', 'a restore loses no message', was);
-    observer.check((is?.dead_letters ?? 0) === was.dead_letters, 'a restore keeps the dead letters', was);
+    // The restore ends an aborted message that was in flight.
+    const dead_letters = was.is_open && was.is_aborted && is?.is_lost ? 1 : was.dead_letters;
+    observer.check((is?.dead_letters ?? 0) === dead_letters, 'a restore keeps the dead letters', was);
     if (is?.journal.length === 0 && observer.facts.last('replayed', was.name)) noteCleared(was, observer.facts);
     else if (is?.is_open) observer.check(is.journal.length >= was.journal.length, 'a restore keeps the journals', was);
     if (is !== undefined) observer.meet('restore', is);

@@ -1,8 +1,11 @@
 /** A copy of what a partition says about its messages. The rules compare the copies before and after each command. */
+
 import type { QueueMessage } from '../../../../src/ts/protocol/messages.js';
+import { isLostLetter } from '../../../../src/ts/store/named/replicated/leases/control/lost_history.js';
 import type { LeaseGroup } from '../../../../src/ts/store/named/replicated/leases/lease_group.js';
 import type { MessageRef } from '../../../../src/ts/store/named/replicated/leases/message_ref.js';
 import type { Partition } from '../../../../src/ts/store/named/replicated/leases/partition.js';
+import { renewalOf } from '../../../../src/ts/store/named/replicated/leases/replays/new_keys.js';
 import {
   type MessageStatus,
   statusOf,
@@ -36,6 +39,8 @@ export interface Job {
   /** Whether the group has taken it from the backlog. */
   readonly is_taken: boolean;
   readonly is_aborted: boolean;
+  /** Whether its abort has made it the dead letter `history_lost`. It counts as aborted. */
+  readonly is_lost: boolean;
   /** Whether it is a dead letter with an abort, which a redrive completes. One that has moved may have no status. */
   readonly is_marked: boolean;
   /** The references that the group has yet to settle. A redrive and a replay add one each. */
@@ -48,7 +53,12 @@ export interface Job {
   /** The number of its last lease while an ack may still use that, and otherwise 0. */
   readonly lease: number;
   readonly journal: readonly (Entry | Signal)[];
+  /** A replay replaces a journal by one with another number. It is 0 without a journal. */
+  readonly journal_number: number;
   readonly unfinished_children: number;
+  readonly renewal: number;
+  /** Whether it was sent with `stable_keys`, or has been renewed. */
+  readonly is_stable: boolean;
 }
 
 /** The jobs of a partition, by name. */
@@ -90,13 +100,14 @@ export function viewOf(partition: Partition, contents: ReadonlyMap<string, Conte
       const refs = { delayed: delayed.get(id)?.[0], shared: ready.get(id) ?? [] };
       const status = statusOf(partition, group, id, refs, dead.get(id)?.at(-1), { clock_ms: 0, wall_ms: 0 });
       const [journal, parent] = [workflows?.journals.get(group, id), workflows?.parentOf(group, id)];
+      const is_lost = isLostLetter(group, id);
       // biome-ignore format: the plain names share a line.
       view.set(name, {
-        name, partition, group, id, content, status,
+        name, partition, group, id, content, status, is_lost,
         is_open: status !== undefined && status.outcome === undefined,
         is_due: refs.delayed === undefined,
         is_taken: unsettled.get(id) !== undefined,
-        is_aborted: status?.outcome === 'aborted' || (status?.abort_requested === true && status.outcome !== 'dead_lettered'),
+        is_aborted: is_lost || status?.outcome === 'aborted' || (status?.abort_requested === true && status.outcome !== 'dead_lettered'),
         is_marked: group.isAbortRequested(id) && (status === undefined || status.outcome === 'dead_lettered'),
         copies: open.get(id) ?? [],
         original: refs.shared[0],
@@ -104,6 +115,9 @@ export function viewOf(partition: Partition, contents: ReadonlyMap<string, Conte
         blocks_key: dead.get(id)?.some((each) => statusOfDeadLetter(group, each).blocks_key) ?? false,
         lease: unsettled.get(id)?.lease ?? 0,
         journal: journal && rows ? [...rows.entriesOf(journal), ...rows.signalsOf(journal)] : [],
+        journal_number: journal?.number ?? 0,
+        renewal: renewalOf(group, id),
+        is_stable: partition.hasStableKeys(id) || renewalOf(group, id) !== 0,
         unfinished_children: parent ? parent.total - parent.acknowledged - parent.failed : 0,
       });
     }
@@ -126,6 +140,7 @@ export function describe(job: Job | undefined): string {
     children,
     aborted,
     marked: job.is_marked,
+    renewal: job.renewal,
   };
   const details = Object.entries(fields).flatMap(([name, value]) => (value ? `${name}=${value}` : []));
   return [status?.outcome ?? status?.state ?? 'gone', ...details].join(' ');

@@ -107,7 +107,7 @@ export function checkCauses(change: Change, observer: Observer): void {
     if (command.abort?.id === was.id && isFor(change, was) && was.is_open)
       observer.check(is?.is_aborted, 'an abort marks its message', was);
     if (abortsDead(change, was)) {
-      const has_ended = is?.is_aborted && is.dead_letters === 0;
+      const has_ended = is?.is_aborted && is.dead_letters === Number(is.is_lost);
       const is_reached = partition.settings.dead_letter_queue === '' ? has_ended : is?.group.isAbortRequested(is.id);
       observer.check(is_reached, 'an abort reaches a dead letter', was);
     }
@@ -180,9 +180,10 @@ function checkRepeat(change: Change, was: Job, is: Job | undefined, observer: Ob
   const has_left = (is?.dead_letters ?? 0) < was.dead_letters;
   const is_selected =
     dead_letters && isFor(change, was) && (dead_letters.before > 0 || dead_letters.ids.includes(was.id));
-  // A replay reaches a dead letter that blocks its key in a later step, and replaces it.
+  // A replay reaches a dead letter that blocks its key or has stable keys in a later step, and replaces it.
   const is_replaced =
-    was.blocks_key && (replays(change, was) || was.copies.some(({ position }) => position === was.original?.position));
+    (was.blocks_key || is?.is_stable) &&
+    (replays(change, was) || was.copies.some(({ position }) => position === was.original?.position));
   observer.check(
     !has_left ||
       is_selected ||
@@ -193,8 +194,10 @@ function checkRepeat(change: Change, was: Job, is: Job | undefined, observer: Ob
     'a dead letter stays',
     was,
   );
-  const is_redriven =
-    (has_left && dead_letters?.redrive) || (returns(change, was) && was.status?.outcome !== 'replaced');
+  // A message whose replay has succeeded does not run again when it comes back.
+  const is_over = was.status?.outcome === 'replaced' || (was.is_stable && was.status?.outcome === 'acknowledged');
+  const comes_back = returns(change, was) && (!is_over || is?.renewal !== was.renewal);
+  const is_redriven = (has_left && dead_letters?.redrive) || comes_back;
 
   const has_grown = (is?.is_open && !was.is_open) || (was.is_due && (is?.copies.length ?? 0) > was.copies.length);
   if (is_redriven && (was.is_aborted || was.is_marked) && hasFeature(change.now.level, 'lasting_aborts')) {

@@ -17,11 +17,11 @@ export function checkJournals(change: Change, observer: Observer): void {
     const is_waiting = was.copies
       .slice(Number(was.is_taken))
       .some(({ position }) => position === was.original?.position);
-    if (replays(change, was) && !is_waiting && was.journal.length > 0)
-      facts.add('replayed', name, was.original?.position);
+    const is_restarted = replays(change, was) && (!is_waiting || command.replay?.renewal);
+    if (is_restarted && was.journal.length > 0) facts.add('replayed', name, was.original?.position);
 
     if (was.journal.length === 0 || !partition.groups.has(was.group.entry.group_id)) continue;
-    if (is?.journal.length) {
+    if (is?.journal.length && is.journal_number === was.journal_number) {
       const kept = was.journal.filter((row) => 'kind' in row && !row.is_open);
       const is_intact = kept.every(({ name_hash, checksum }) =>
         is.journal.some((each) => each.name_hash === name_hash && each.checksum === checksum),
@@ -31,6 +31,14 @@ export function checkJournals(change: Change, observer: Observer): void {
     }
     const is_moving = partition.settings.dead_letter_queue !== '' && command.dead_letters?.before;
     const is_needed = is?.is_open || is?.dead_letters || is_moving;
+    // A replay may pass on the signals in two steps.
+    if (
+      is?.is_stable &&
+      is.journal.length > 0 &&
+      !was.journal.some((row) => 'kind' in row) &&
+      !facts.last('replayed', name)
+    )
+      continue;
     // A lease can record a step until the replay reaches it.
     observer.check(
       !is_needed || (is_waiting && was.is_taken) || facts.last('replayed', name),
@@ -42,7 +50,7 @@ export function checkJournals(change: Change, observer: Observer): void {
   for (const job of leased) {
     // The replayed copy may have been discarded before the replay reached it.
     const is_original = job.status?.ref.position === facts.last('replayed', job.name);
-    observer.check(!is_original, 'a replay clears the journal', job);
+    observer.check(!is_original || facts.last('keeps_journal', job.name), 'a replay clears the journal', job);
   }
 }
 
