@@ -5,6 +5,7 @@ import contextlib
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime, timezone
 
 import pytest
 from flows import DAY_MS, both_forms, done, entries, fail
@@ -468,6 +469,14 @@ def test_an_old_server_refuses_the_id_of_a_signal_and_a_redrive_from_a_step(queu
         queue.signal(queue.send(1).id, "turn", id="a")
     with pytest.raises(PhxQueueError, match="upgrade_required"):
         queue.redrive_dead_letters(all=True, from_step="a")
+
+
+def test_an_old_server_refuses_new_keys(queue, refusals):
+    refusals["replay"] = refusals["redrive"] = ("invalid_argument", "new_keys is not a known field")
+    with pytest.raises(PhxQueueError, match="new_keys needs feature level 8"):
+        queue.group().replay(datetime.now(timezone.utc), new_keys=True)
+    with pytest.raises(PhxQueueError, match="new_keys needs feature level 8"):
+        queue.redrive_dead_letters(all=True, new_keys=True)
 
 
 def test_until_idle_names_a_queue_without_a_worker_and_skip_waits_counts_in_asyncio(flow):

@@ -28,6 +28,8 @@ export function planRenewal(group: LeaseGroup, replayed: PositionSet, renewal: n
 
 /** Renews a message that a redrive has just returned to its group. Its recorded steps stay. */
 export function renewRedriven(group: LeaseGroup, id: number, renewal: number): void {
+  // An abort has ended the message at once. The keys must remain those under which it may have had effects.
+  if (group.control?.isAborted(id)) return;
   useRenewals(group).set(id, renewal);
   noteEarlierKeys(group, id);
 }

@@ -1,0 +1,23 @@
+"""The option `new_keys` of a replay and a redrive."""
+
+from datetime import datetime, timezone
+
+LONG_AGO = datetime(2020, 1, 1, tzinfo=timezone.utc)
+
+
+def test_only_new_keys_changes_the_key_of_a_message(queue):
+    queue.update(stable_keys=True, max_attempts=1)
+    queue.send(1)
+    keys = set()
+
+    def fail():
+        [message] = queue.receive(wait_ms=60_000)
+        keys.add(message.idempotency_key)
+        message.nack()
+        return len(keys)
+
+    fail()
+    assert (queue.group().replay(LONG_AGO), fail()) == (1, 1)
+    assert (queue.group().replay(LONG_AGO, new_keys=True), fail()) == (1, 2)
+    assert (queue.redrive_dead_letters(all=True), fail()) == (1, 2)
+    assert (queue.redrive_dead_letters(all=True, new_keys=True), fail()) == (1, 3)

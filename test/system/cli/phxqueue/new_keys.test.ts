@@ -1,0 +1,24 @@
+// Runs replays and redrives with --new-keys against a real store and gateway.
+import test from 'ava';
+import { open } from '../../../sdk/client/fixture.js';
+import { api, cli } from './commands_setup.js';
+
+test.serial('a replay and a redrive change the key of a message only with --new-keys', async (t) => {
+  const queue = (await open(t, api.url)).queue(await api.newQueue({ stable_keys: true, max_attempts: 1 }));
+  const keys = new Set<string | undefined>();
+  const fail = async (): Promise<number> => {
+    const [message] = await queue.receive({ waitMs: 20_000 });
+    keys.add(message?.idempotencyKey);
+    await message?.nack();
+    return keys.size;
+  };
+  await queue.send(1);
+  await fail();
+  const replay = `group replay ${queue.name} default --since 1h`;
+  t.regex((await cli(replay)).stderr, /keeps its signals/);
+  t.is(await fail(), 1);
+  await cli(`${replay} --new-keys`);
+  t.is(await fail(), 2);
+  await cli(`dead-letters redrive ${queue.name} --all --new-keys`);
+  t.is(await fail(), 3);
+});
