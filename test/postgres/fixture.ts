@@ -95,7 +95,7 @@ export async function newDatabase(encoding?: string): Promise<string> {
 }
 
 /** The statement with which a given release installs or migrates the schema. */
-export function releasedSchema(release: '0.3.0' | '0.4.0' | '0.5.0' | '0.6.0'): string {
+export function releasedSchema(release: '0.3.0' | '0.4.0' | '0.5.0' | '0.6.0' | '0.7.0'): string {
   return readFileSync(`test/fixtures/release_${release.replaceAll('.', '_')}/postgres_schema.sql`, 'utf8');
 }
 

@@ -11,44 +11,38 @@ export function timeText(time: string): string {
 export const CONTROLS_AND_BLOCKED: string =
   'phxqueue.outbox where queue = name and (action is not null or blocks is not null) order by target';
 
-/** The SQL for the `abort` that a send carries, from the row of the abort that names it. */
-function abortOf(row: string): string {
-  const options = restoreEscapes(`phxqueue.quote_escapes(${row}.message) -> 'abort'`);
-  return `phxqueue.with_fields(${options}, json_build_object('created_at', ${timeText(`${row}.created_at`)}))`;
-}
+/** The statements of `abort_for` that make its result from the row `a` of an abort. */
+const TAKE_ABORT = `
+    abort_id := a.id;
+    is_by_dedup := a.target is not distinct from dedup;
+    options := phxqueue.quote_escapes(a.message) -> 'abort';
+    has_group := options ->> 'group' is not null;
+    options := phxqueue.with_fields(${restoreEscapes('options')},
+      json_strip_nulls(json_build_object('created_at', ${timeText('a.created_at')}, 'verdict', a.verdict)));
+    if not has_group then return; end if;`;
 
 /** The SQL that creates the functions that find the unsent aborts of sends. */
 export const ABORT_LOOKUP_FUNCTIONS: string = `
--- Finds an unsent abort that names a send, preferably one for all groups. The role of an older relay may lack the rights
--- on the table of numbered aborts, so has_numbered says whether to read it.
+-- Finds an unsent abort that names a send, preferably one for all groups. Numbered aborts come first, because their
+-- verdicts say whether the message has begun. The role of an older relay may read them only if has_numbered.
 create function phxqueue.abort_for(name text, send_id bigint, outbox_id text, dedup text, has_numbered boolean,
   out abort_id bigint, out is_by_dedup boolean, out options json, out has_group boolean)
 returns record language plpgsql stable ${BY_INDEX} as $$
 declare a record;
 begin
-  for a in select o.id, o.target, ${abortOf('o')} as options from phxqueue.outbox o
+  if has_numbered then
+    for a in select r.id, r.message, r.created_at, n.target, n.verdict
+      from phxqueue.aborts n join phxqueue.sources s on s.queue = name and s.id = n.source
+        join phxqueue.sent r on r.source = s.number and r.sequence = n.sequence
+      where n.target = any(array[outbox_id, dedup]) and (n.target = outbox_id or r.id > send_id) and n.sequence > s.sent_through
+      order by r.id
+    loop${TAKE_ABORT}
+    end loop;
+  end if;
+  for a in select id, message, created_at, target, null::text as verdict from phxqueue.outbox
     where queue = name and action = 'abort' and target = any(array[outbox_id, dedup]) and (target = outbox_id or id > send_id)
-  loop
-    continue when abort_id is not null and not has_group;
-    abort_id := a.id;
-    is_by_dedup := a.target is not distinct from dedup;
-    options := a.options;
-    has_group := phxqueue.quote_escapes(options) ->> 'group' is not null;
-  end loop;
-  if not has_numbered then return; end if;
-  for a in select r.id, n.target, phxqueue.with_fields(${abortOf('r')}, json_strip_nulls(json_build_object('verdict', n.verdict))) as options
-    from phxqueue.aborts n join phxqueue.sources s on s.queue = name and s.id = n.source
-      join phxqueue.sent r on r.source = s.number and r.sequence = n.sequence
-    where n.target = any(array[outbox_id, dedup]) and (n.target = outbox_id or r.id > send_id)
-      and n.sequence > s.sent_through
-    order by r.id desc
-  loop
-    -- The earliest abort wins, because its verdict says whether the message has begun.
-    continue when abort_id is not null and not has_group and phxqueue.quote_escapes(a.options) ->> 'group' is not null;
-    abort_id := a.id;
-    is_by_dedup := a.target is not distinct from dedup;
-    options := a.options;
-    has_group := phxqueue.quote_escapes(options) ->> 'group' is not null;
+    order by target
+  loop${TAKE_ABORT}
   end loop;
 end $$;
 

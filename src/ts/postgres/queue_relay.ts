@@ -87,9 +87,12 @@ export class QueueRelay {
   is_forbidden = false;
   /** Why rows of this queue are not being sent, as of the latest step. */
   problem: PhxQueueError | undefined;
-  /** The number of checks that have begun, and the number of the latest one that has succeeded. */
+  /** The number of checks that have begun. */
   begun_checks = 0;
+  /** The number of the latest check that has succeeded. */
   last_good_check = 0;
+  /** The number of the latest check at or after which the queue was missing. */
+  last_missing_check = 0;
   readonly #context: RelayContext;
   /** What the latest check has learnt. It is undefined if the relay uses only the functions of an older schema. */
   #setup: { readonly outbox_id: string; readonly cluster: Omit<Listing, 'sources'> } | undefined;
@@ -262,6 +265,7 @@ export class QueueRelay {
     const count = await this.#callAsHolder<number>('fail_queue', this.name, error.code, error.message);
     if (count > 0) this.#context.report(error, this.name, 'outbox rows are set aside until their queue accepts them');
     if (error.code !== 'queue_not_found') return count > 0;
+    this.last_missing_check = this.begun_checks;
     await this.#deleteOldRows(false);
     return count > 0 || this.#has_old_rows;
   }

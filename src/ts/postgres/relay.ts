@@ -107,6 +107,7 @@ export class OutboxRelay implements Relay {
   #failing = new WeakSet<QueueRelay>();
   /** Undefined while the schema is outdated, or the role lacks the rights on its newer tables. */
   #identity: OutboxIdentity | undefined;
+  #needs_identity = true;
   #has_warned_of_rights = false;
   #closing: Promise<void> | undefined;
 
@@ -180,7 +181,7 @@ export class OutboxRelay implements Relay {
     // `pool.end` waits for the relay's connection.
     while (!signal.aborted && !this.#options.pool.ending) {
       try {
-        if (this.#identity === undefined) await this.#identify();
+        if (this.#needs_identity) await this.#identify();
         const [row] = await selectRows<{ is_held: boolean }>(this.#connection, this.#leaseQuery(), [this.#context.id]);
         this.#setActive(row?.is_held === true && !signal.aborted);
         if (this.active && now() >= this.#check_at_ms) await this.#checkQueues();
@@ -189,7 +190,7 @@ export class OutboxRelay implements Relay {
       } catch (error) {
         this.#setActive(false);
         // The database may come back from a backup, with an older schema.
-        this.#identity = undefined;
+        this.#needs_identity = true;
         this.#reportOutage(error, undefined);
       }
       await pause(RENEW_MS, signal);
@@ -198,21 +199,19 @@ export class OutboxRelay implements Relay {
   }
 
   async #identify(): Promise<void> {
-    const has_function = "select where to_regproc('phxqueue.identify') is not null";
-    if ((await selectRows(this.#connection, has_function)).length === 0) return;
-    const [row] = await selectRows<{ found: OutboxIdentity | null }>(
-      this.#connection,
-      'select phxqueue.identify() as found',
+    const connection = this.#connection;
+    const is_migrated =
+      (await selectRows(connection, "select where to_regproc('phxqueue.identify') is not null")).length > 0;
+    const select = 'select phxqueue.identify() as identity';
+    const [row] = is_migrated ? await selectRows<{ identity: OutboxIdentity | null }>(connection, select) : [];
+    if (row?.identity?.id !== this.#identity?.id) for (const queue of this.#queues.values()) queue.needs_check = true;
+    this.#identity = row?.identity ?? undefined;
+    this.#needs_identity = this.#identity === undefined;
+    if (row?.identity !== null || this.#has_warned_of_rights) return;
+    this.#has_warned_of_rights = true;
+    this.#context.session.logger.warn(
+      'relay sends no aborts and signals until its role may use all tables of the schema',
     );
-    this.#identity = row?.found ?? undefined;
-    if (this.#identity !== undefined) {
-      for (const queue of this.#queues.values()) queue.needs_check = true;
-    } else if (!this.#has_warned_of_rights) {
-      this.#has_warned_of_rights = true;
-      this.#context.session.logger.warn(
-        'relay sends no aborts and signals until its role may use all tables of the schema',
-      );
-    }
   }
 
   #leaseQuery(): string {

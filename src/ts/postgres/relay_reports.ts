@@ -46,7 +46,7 @@ export class RelayReports {
   #incarnation: string | undefined;
   /** Undefined once the relay has caught up with `#incarnation`. */
   #backlog: Backlog | undefined;
-  /** The queues that the cluster lacked while it was not held. They were deleted, and are not waited for. */
+  /** The queues that the cluster lacked while it was not held. They were deleted, so a backup may lack them too. */
   #deleted = new Set<string>();
   #reported: State | undefined;
   #report_at_ms = 0;
@@ -81,7 +81,7 @@ export class RelayReports {
       return;
     }
     const is_due = now() >= this.#report_at_ms;
-    if (!is_due && this.#backlog === undefined) return;
+    if (!is_due && (this.#backlog === undefined || this.#reported === 'blocked')) return;
     const state = await this.#findState();
     if (is_due || state !== this.#reported) await this.#report(identity, state);
   }
@@ -105,9 +105,8 @@ export class RelayReports {
 
   /** A queue that refuses the relay may lack rows that were sent to the lost cluster. */
   #hasChecked(queue: QueueRelay, begun: number): boolean {
-    return (
-      queue.last_good_check > begun || this.#deleted.has(queue.name) || this.#relay.queues().get(queue.name) !== queue
-    );
+    if (queue.last_good_check > begun || this.#relay.queues().get(queue.name) !== queue) return true;
+    return queue.last_missing_check > begun && this.#deleted.has(queue.name);
   }
 
   async #report({ id, name }: OutboxIdentity, state: State): Promise<void> {

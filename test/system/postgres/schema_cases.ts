@@ -148,7 +148,7 @@ export function schemaCases(url: string): void {
     t.is(warnings.filter((code) => code === 'PHXQUEUE_SCHEMA_OUTDATED').length, 1);
   });
 
-  for (const release of ['0.3.0', '0.4.0', '0.5.0', '0.6.0'] as const) {
+  for (const release of ['0.3.0', '0.4.0', '0.5.0', '0.6.0', '0.7.0'] as const) {
     postgresTest(`the schema of ${release} is migrated although a dump has left its rows out`, async (t) => {
       const pool = openPool(t, await newDatabase());
       await pool.query(`${releasedSchema(release)}; delete from phxqueue.version`);

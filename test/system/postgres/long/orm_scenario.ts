@@ -142,6 +142,26 @@ async function claimInSteps(db: Transaction): Promise<void> {
   await orders.cancel(message.id);
 }
 
+/** Asserts that an abort and a signal commit and roll back with an ORM's transaction, and notice an older relay. */
+async function storeControls(db: Transaction): Promise<void> {
+  const store = async (tx: Transaction): Promise<void> => {
+    await outbox.abort(tx, 'stray', { dedupId: AWKWARD }, { reason: AWKWARD });
+    await outbox.signal(tx, 'stray', { dedupId: AWKWARD }, 'paid', AWKWARD);
+  };
+  await assert.rejects(
+    transact(db, (tx) => store(tx).then(() => Promise.reject(new Error('undone')))),
+    /undone/,
+  );
+  await transact(db, store);
+  await pool.query('select phxqueue.hold_lease(gen_random_uuid())');
+  await assert.rejects(transact(db, store), /the active relay cannot send/);
+  await pool.query('delete from phxqueue.relay');
+  assert.deepEqual(await column('delete from phxqueue.outbox returning message'), [
+    { abort: { reason: AWKWARD }, dedup_id: AWKWARD },
+    { signal: { name: 'paid', value: JSON.stringify(AWKWARD) }, dedup_id: AWKWARD },
+  ]);
+}
+
 await pool.query(TABLES);
 const installer = await open(database);
 await orders.send('refused');
@@ -161,6 +181,7 @@ if (!/\b(pg|sql)\.js$/.test(file)) {
   }
   await catchQueryError(installer.db, refused);
   await claimInSteps(installer.db);
+  await storeControls(installer.db);
 }
 if (!file.endsWith('sql.js')) await assert.rejects(refused.ack(), /call outbox.install/);
 await Promise.all([orders.cancel(refused.id), installer.close()]);
