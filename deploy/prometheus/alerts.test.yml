@@ -378,3 +378,18 @@ tests:
           - { labels: '{alertname="PhxQueueLimitNear", limit="memory"}', value: 1 }
           - { labels: '{alertname="PhxQueueLimitNear", limit="disk"}', value: 1 }
       - { expr: ALERTS, eval_time: 25m, exp_samples: [] }
+
+  - name: a restore hold that lasts raises one alert for its store
+    interval: 1m
+    input_series:
+      - series: 'phxqueue_store_restore_hold{job="phxqueue", instance="db1", store_id="1"}'
+        values: 1x15 0x10
+      - series: 'phxqueue_store_restore_hold{job="phxqueue", instance="db2", store_id="1"}'
+        values: 1x15 0x10
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 5m, exp_samples: [] }
+      - expr: count by (alertname, store_id) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - { labels: '{alertname="PhxQueueRestoreHold", store_id="1"}', value: 1 }
+      - { expr: ALERTS, eval_time: 20m, exp_samples: [] }

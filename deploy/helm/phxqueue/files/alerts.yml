@@ -88,6 +88,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} lags behind in Paxos group {{ $labels.group }}."
           runbook: docs/operations/recovery.md#a-node-lags-behind
+      - alert: PhxQueueRestoreHold
+        expr: max by (namespace, job, store_id) (phxqueue_store_restore_hold) == 1
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "A restored store is held, and delivers nothing until `phxqueue backup resume`."
+          runbook: docs/operations/backup.md#hold-a-restored-cluster
       - alert: PhxQueueClockDiffers
         expr: abs(phxqueue_clock_offset_seconds) > 3
         for: 2m

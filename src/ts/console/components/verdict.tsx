@@ -18,14 +18,15 @@ export function Verdict(props: { tone: Tone; title: string; children: ComponentC
   );
 }
 
+/** A held cluster is `degraded`, which would understate that it delivers nothing. */
+function verdictOf({ health, stores }: ClusterJson): readonly [tone: Tone, title: string] {
+  return health.status === 'degraded' && stores.some(({ held }) => held) ? ['warning', 'Held'] : HEALTH[health.status];
+}
+
 /** The health of the cluster. It never shows an old verdict once the gateway has stopped answering. */
 export function Health({ cluster: { data, error } }: { cluster: Resource<ClusterJson> }): JSX.Element {
   const [tone, title] =
-    error !== undefined
-      ? (['bad', 'Unknown'] as const)
-      : data
-        ? HEALTH[data.health.status]
-        : (['neutral', 'Checking…'] as const);
+    error !== undefined ? (['bad', 'Unknown'] as const) : data ? verdictOf(data) : (['neutral', 'Checking…'] as const);
   return (
     <Verdict tone={tone} title={title}>
       {error?.message ?? data?.health.reason}

@@ -3,7 +3,7 @@ import { partitionStats } from '../../../../src/ts/store/named/master/methods/st
 import type { Partition } from '../../../../src/ts/store/named/replicated/leases/partition.js';
 import { checkAllArrived, publicId } from './rules/forwarding.js';
 import { checkOrphans } from './rules/workflows.js';
-import { restart } from './stores.js';
+import { restart, resume } from './stores.js';
 import { placeOf } from './view.js';
 import { receive, SIGNALS } from './workers.js';
 import { DEAD, QUEUES, type World } from './world.js';
@@ -18,6 +18,7 @@ export async function drain(world: World): Promise<void> {
   [world.has_faults, world.is_stalled] = [false, false];
   for (const { log } of cluster.stores) log.level = world.level;
   await clock.until('the actions have ended', () => world.running === 0);
+  if (observer.restores > 0) await clock.finish(resume(world));
   await clock.until('the moves have ended', () => world.moves.by_id.size === 0);
   // Virtual stores do not announce that they rejoin. A real change, here of `lease_ms`, brings their groups up to date.
   for (const queue of ALL_QUEUES)

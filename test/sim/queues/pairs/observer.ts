@@ -23,6 +23,8 @@ export interface Change {
   readonly result: unknown;
   readonly partition: Partition;
   readonly now: { readonly clock_ms: number; readonly wall_ms: number; readonly level: number };
+  /** Whether the store is held after a restore. */
+  readonly is_held: boolean;
   readonly before: View;
   readonly after: View;
   /** The messages that it has stored or brought back, by id, and the jobs that it has leased. */
@@ -131,8 +133,9 @@ export class Observer {
         if (was !== is) this.trace(`store ${store_id} level ${state.level} ${operation}: ${subject} ${was} -> ${is}`);
       }
     }
+    const is_held = machine.features(0).last_restore.hold !== null;
     for (const rule of this.#rules)
-      rule({ command, result, partition, now: state, before, after, stored, leased }, this);
+      rule({ command, result, partition, now: state, is_held, before, after, stored, leased }, this);
     this.views.set(place, after);
     // A restart rarely falls between the steps of a replay or a purge.
     if (!(command.replay ?? command.purge) || !partition.shared?.is_behind) return;

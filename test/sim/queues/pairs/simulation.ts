@@ -12,12 +12,13 @@ import { OPERATOR_ACTIONS } from './operators.js';
 import { checkCauses } from './rules/causes.js';
 import { checkBacklogs, checkLeases } from './rules/delivery.js';
 import { checkArrivals, followDeadLetters, noteSends } from './rules/forwarding.js';
+import { checkHold } from './rules/hold.js';
 import { checkHistory, checkPending } from './rules/lifetimes.js';
 import { checkRenewals, checkStableReplays } from './rules/replays.js';
 import { checkRuns, noteSettledRuns } from './rules/schedules.js';
 import { checkBlockedKeys, checkStrictOrder } from './rules/strict_order.js';
 import { checkChildren, checkJournals, checkWaits } from './rules/workflows.js';
-import { type Backup, backUp, restart, restore, upgrade } from './stores.js';
+import { type Backup, backUp, restart, restore, resume, upgrade } from './stores.js';
 import { WORKER_ACTIONS } from './workers.js';
 import { type Action, DEAD, QUEUES, World } from './world.js';
 
@@ -27,7 +28,7 @@ const ACTIONS_PER_RUN = 300;
 const RULES = [
   noteSends, checkCauses, checkLeases, checkBacklogs, checkArrivals, followDeadLetters, checkStrictOrder, checkBlockedKeys,
   checkRenewals, checkStableReplays, checkChildren, checkJournals, checkWaits, checkRuns, noteSettledRuns, checkHistory,
-  checkPending,
+  checkPending, checkHold,
 ];
 
 const STORE_ACTIONS: Record<string, [number, Action]> = {
@@ -79,6 +80,7 @@ async function act(world: World): Promise<void> {
   for (let left = ACTIONS_PER_RUN; left > 0 && observer.violations.size === 0; left -= 1) {
     void world.start(random.pick(actions));
     if (faults.chance(backup_chance)) void world.start(async () => backups.push(await backUp(world)));
+    if (observer.restores > 0 && world.holds.chance(0.02)) void world.start(resume);
     if (random.chance(0.8)) await clock.advance(random.integer(1, 40));
     if (backups[0] === undefined || !faults.chance(0.1)) continue;
     await restore(world, backups[0]);

@@ -3,6 +3,7 @@
 import { FEATURE_LEVEL_MAX } from '../../../../src/ts/common/queue_api/feature_levels.js';
 import { sleep } from '../../../../src/ts/common/time/environment.js';
 import { commandsIn } from '../../../../src/ts/paxos/driver/recovery.js';
+import { RestoreMarker } from '../../../../src/ts/store/backup/hold.js';
 import { StoreRenewal } from '../../../../src/ts/store/backup/renewal.js';
 import { TwoCutMachine } from '../../../../src/ts/store/backup/two_cuts.js';
 import type { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
@@ -86,11 +87,13 @@ export async function restore(world: World, all: readonly Backup[]): Promise<voi
     store.log.corrupt.clear();
     for (let at = first + 1; at <= second; at += 1) machine.apply(0, at, commandsIn(await store.log.value(0, at)));
   }
+  const is_held = world.holds.chance(0.5);
   for (const { store, machine, first, second, jobs } of backups) {
     observer.trace?.(`store ${store.store_id} is restored`);
     const raise = (counter: number): number => Math.max(counter + 2 ** 32, observer.restores * 2 ** 44);
     const renewal = new StoreRenewal(store.store_id, 1, raise);
     for (const each of backups) renewal.adoptCatalog(each.machine.group(0));
+    new RestoreMarker(String(observer.restores), is_held).mark(machine.group(0));
     renewal.renew(machine.group(0), is_alone);
     copyState(machine, store.machine);
     store.log.level = FEATURE_LEVEL_MAX;
@@ -103,6 +106,11 @@ export async function restore(world: World, all: readonly Backup[]): Promise<voi
     checkRestored(world, store, jobs);
   }
   world.client = cluster.connect();
+}
+
+/** Ends the holds of all stores. */
+export async function resume({ client }: World): Promise<void> {
+  await client.restore.resume(await client.restore.state());
 }
 
 function checkRestored(world: World, store: VirtualStore, earlier: readonly Job[]): void {

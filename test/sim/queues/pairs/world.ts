@@ -35,6 +35,8 @@ export class World {
   readonly random: Random;
   /** Chooses the stores that restart or are upgraded, and the backups and restores. */
   readonly faults: Random;
+  /** Decides which restores hold their stores, and when the holds end. */
+  readonly holds: Random;
   readonly observer: Observer;
   /** The receipt of each job's last lease, until a worker has used it up. */
   readonly receipts = new Map<string, string>();
@@ -51,6 +53,7 @@ export class World {
     const generators = generatorsOf(seed);
     this.random = generators('workload');
     this.faults = generators('faults');
+    this.holds = generators('holds');
     this.observer = new Observer(rules, trace && ((line) => trace(`${this.clock.monotonic_ms()} ${line}`)));
     this.cluster.serve_topology = { catalog_store: 1, removed_stores: [] };
     this.cluster.history_bytes_max = this.random.pick([3_000, 2 ** 30, 2 ** 30]);

@@ -5,6 +5,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import test from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
+import { encodeEndRestoreHold } from '../../../../src/ts/store/named/replicated/last_restore.js';
 import { waitLimits } from '../../../../src/ts/store/numbered/get/long_polls.js';
 import { like } from '../../../support/like.js';
 import { NO_CURSOR, testItem } from '../../requests.js';
@@ -26,6 +27,19 @@ test('a long poll is answered when items are appended', async (t) => {
   t.deepEqual(texts(got), ['a', 'b']);
   t.is(fixture.long_polls.waiting, 0);
   t.is(fixture.caller.listeners, 0, 'no listener remains on the connection');
+});
+
+test('a restore hold lets only a random Get read, and its end answers a long poll', async (t) => {
+  const fixture = new GetFixture();
+  await fixture.add('a');
+  Object.assign(fixture.machine.features(0).last_restore, { id: 'restore', hold: { since_ms: 0 } });
+  t.deepEqual(texts(await fixture.got()), []);
+  t.deepEqual(texts(await fixture.got({ random: true })), ['a']);
+  const answer = fixture.got({ wait_ms: WAIT_MS });
+  await untilWaiting(fixture);
+  await fixture.log.propose(0, encodeEndRestoreHold('restore'));
+  t.is(fixture.long_polls.waiting, 0);
+  t.deepEqual(texts(await answer), ['a']);
 });
 
 test('a Get does not wait if it finds items or has limit 0', async (t) => {

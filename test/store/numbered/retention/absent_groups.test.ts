@@ -96,6 +96,15 @@ test('items expire for a consumer group that never polled, except those that oth
   t.is(await master.pass(1), 10, 'an expiry does not count as consumption');
 });
 
+test('no item expires during a restore hold', async (t) => {
+  const master = await Master.withItems();
+  const { last_restore } = master.machine.features(0);
+  last_restore.hold = { since_ms: 0 };
+  t.is(await master.pass(HOLD_S), 1);
+  last_restore.hold = null;
+  t.is(await master.pass(1), 9);
+});
+
 test('items newer than store_unconsumed_hold_s do not expire', async (t) => {
   const master = await Master.withItems();
   master.now_ms = 40_000;

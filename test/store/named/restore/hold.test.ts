@@ -1,0 +1,224 @@
+/** What a held store does and leaves undone, and how its hold ends. */
+import test from 'ava';
+import { PhxError } from '../../../../src/ts/errors.js';
+import { RestoreMarker } from '../../../../src/ts/store/backup/hold.js';
+import { RestorePause } from '../../../../src/ts/store/backup/pause.js';
+import { targetOf } from '../../../../src/ts/store/named/context.js';
+import { MASTER_LIMITS } from '../../../../src/ts/store/named/master/limits.js';
+import { NamedQueues } from '../../../../src/ts/store/named/named_queues.js';
+import { encodeEndRestoreHold } from '../../../../src/ts/store/named/replicated/last_restore.js';
+import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
+import { like } from '../../../support/like.js';
+import { startVirtual } from '../../../support/virtual_store.js';
+import { bodiesOf, message, sendAll } from '../fixture.js';
+import { definitionOf } from '../schedules/fixture.js';
+import { startWorkflows } from '../workflows/fixture.js';
+import { heldGroups, hold, resume } from './fixture.js';
+
+const MINUTE_MS = 60_000;
+
+test('a held store proposes and grants no lease, and serves a waiting receive when the hold ends', async (t) => {
+  const { clock, store, client, run } = startVirtual(t);
+  await run(client.catalog.createQueue('jobs'));
+  await run(sendAll(client, 'jobs', message('old')));
+  hold([store]);
+  const receiving = client.receive('jobs', { max: 10, wait_ms: 20_000 });
+  await clock.advance(100);
+  await run(sendAll(client, 'jobs', message('new')));
+  t.deepEqual(await run(client.receive('jobs', { max: 10, wait_ms: 0 })), []);
+  await clock.advance(2_100);
+  t.is(store.log.count('lease'), 0);
+  const [group_id] = store.partition('jobs').groups.keys();
+  const lease = { max: 10, per_key: 1 };
+  t.deepEqual(await run(store.queues.context.apply(targetOf(store.partition('jobs'), group_id), 'lease', lease)), []);
+  t.is(store.lines.filter((line) => /^WARN the store is held .*backup resume/.test(line)).length, 1);
+
+  const resumed_ms = clock.monotonic_ms();
+  await run(resume(client));
+  t.deepEqual(bodiesOf(await run(receiving)), ['old', 'new']);
+  t.true(clock.monotonic_ms() - resumed_ms < 100, 'the receive does not wait for a sweep');
+  await clock.advance(1_000);
+  t.true(store.lines.some((line) => line.includes('the restore hold has ended')));
+});
+
+test('no message expires while the store is held, with or without a group', async (t) => {
+  const { clock, store, client, run } = startVirtual(t);
+  await run(client.catalog.createQueue('jobs', { retention_ms: MINUTE_MS }));
+  await run(client.catalog.createQueue('unread', { retention_ms: MINUTE_MS, groups: [] }));
+  for (const queue of ['jobs', 'unread']) await run(sendAll(client, queue, message('a')));
+  const unconsumed = (): boolean[] => ['jobs', 'unread'].map((name) => store.partition(name).unconsumed_bytes > 0);
+  hold([store]);
+  await clock.advance(2 * MINUTE_MS);
+  t.is(store.log.count('tick'), 0);
+  // A tick that has another reason must not expire them either.
+  for (const name of ['jobs', 'unread'])
+    await run(store.queues.context.apply(targetOf(store.partition(name)), 'tick', {}));
+  t.deepEqual(unconsumed(), [true, true]);
+  await run(resume(client));
+  await clock.advance(2_000);
+  t.deepEqual(unconsumed(), [false, false]);
+});
+
+test('no wait times out while the store is held, so a signal still reaches it', async (t) => {
+  const { cluster, clock, store, client, run, begin, next, signal, send } = await startWorkflows(t);
+  const signalled = await begin();
+  const forgotten = await begin();
+  for (const each of [signalled, forgotten]) await each.wait('paid', 'signal', MINUTE_MS);
+  hold(cluster.stores);
+  // The delay causes a tick after the deadlines.
+  await send({ delay_ms: 1.5 * MINUTE_MS });
+  await clock.advance(2 * MINUTE_MS);
+  const [group] = store.partition('orders').groups.values();
+  t.is(group?.unsettled.suspended_count, 2);
+  await signal(signalled.id, 'paid', '7');
+
+  await run(resume(client));
+  await clock.advance(100);
+  t.is(group?.unsettled.suspended_count, 0);
+  const woken = [await next(), await next(), await next()];
+  const resultOf = async (id: string) => (await woken.find((each) => each.id === id)?.wait('paid', 'signal'))?.value;
+  t.deepEqual([await resultOf(signalled.id), await resultOf(forgotten.id)], ['7', '']);
+});
+
+test('the runs of a hold follow the policy of their schedule', async (t) => {
+  const { clock, store, client, run } = startVirtual(t);
+  await run(client.catalog.createQueue('jobs'));
+  const policies = ['all', 'latest', 'none'];
+  for (const missed of policies)
+    await run(client.schedules.put('jobs', missed, definitionOf(missed, { every_ms: MINUTE_MS, missed })));
+  hold([store]);
+  await clock.advance((store.partition('jobs').schedules?.wake_ms ?? 0) - clock.wall_ms() + 2.5 * MINUTE_MS);
+  t.is(store.partition('jobs').sent, 0);
+  await run(resume(client));
+  await clock.advance(100);
+  const { schedules, sent } = store.partition('jobs');
+  t.deepEqual([sent, policies.map((name) => schedules?.get(name)?.missed_runs)], [4, [0, 2, 3]]);
+});
+
+test("the runs of a restore's pause follow the policy, and those of an operator's pause are skipped", async (t) => {
+  const { clock, store, client, run } = startVirtual(t);
+  await run(client.catalog.createQueue('jobs'));
+  const names = ['all', 'none', 'paused'];
+  const declare = (name: string, overlap = 'queue') => {
+    const missed = name === 'none' ? 'none' : 'all';
+    return run(client.schedules.put('jobs', name, definitionOf(name, { every_ms: MINUTE_MS, missed, overlap })));
+  };
+  for (const name of names) await declare(name);
+  await run(client.schedules.setPaused('jobs', 'paused', true));
+  const due_ms = store.partition('jobs').schedules?.wake_ms ?? 0;
+  store.backUp()(new RestorePause(), false);
+  await clock.advance(due_ms - clock.wall_ms() + 2.5 * MINUTE_MS);
+  await declare('none', 'skip');
+  for (const name of names) await run(client.schedules.setPaused('jobs', name, false));
+  await clock.advance(100);
+  const counts = () => {
+    const { schedules, sent } = store.partition('jobs');
+    return [sent, names.map((name) => schedules?.get(name)?.missed_runs)];
+  };
+  t.deepEqual(counts(), [3, [0, 3, 0]]);
+
+  for (const name of names) await run(client.schedules.setPaused('jobs', name, true));
+  await clock.advance(2 * MINUTE_MS);
+  for (const name of names) await run(client.schedules.setPaused('jobs', name, false));
+  await clock.advance(100);
+  t.deepEqual(counts(), [3, [0, 3, 0]]);
+});
+
+test('a late resume ends no hold of a later restore, and a repeated one writes nothing', async (t) => {
+  const { store, client, run } = startVirtual(t);
+  hold([store]);
+  const first = await run(client.restore.state());
+  hold([store], 'second');
+  const second = await run(client.restore.state());
+  t.not(second.incarnation, first.incarnation);
+  await t.throwsAsync(run(client.restore.resume(first)), { message: /restored again/ });
+  await run(store.log.propose(0, encodeEndRestoreHold('first')));
+  t.deepEqual(heldGroups(store), [0]);
+
+  await run(client.restore.resume(second));
+  const { length } = store.log.chosen;
+  await run(client.restore.resume(second));
+  store.restart();
+  t.deepEqual([heldGroups(store), store.log.chosen.length], [[], length]);
+  t.deepEqual(await run(client.restore.state()), { incarnation: second.incarnation, held_stores: [] });
+});
+
+test('a resume that loses its master leaves the store held, and its retry finishes', async (t) => {
+  const { clock, store, client, run } = startVirtual(t, 1, 3);
+  hold([store]);
+  let proposals = 0;
+  store.log.intercept = () => {
+    proposals += 1;
+    if (proposals < 2) return;
+    store.is_reachable = false;
+    throw new PhxError('PROPOSE_FAST_REJECT', 'the log is overloaded');
+  };
+  const resuming = resume(client);
+  await clock.advance(1_000);
+  t.deepEqual(heldGroups(store), [0, 2]);
+  store.log.refuse(null);
+  store.restart();
+  store.is_reachable = true;
+  await run(resuming);
+  t.deepEqual(heldGroups(store), []);
+});
+
+test('group 0 decides whether a backup from the middle of a resume is held', (t) => {
+  const restoreWith = (held_group: number) => {
+    const machine = new StoreStateMachine(2);
+    machine.features(held_group).last_restore.hold = { since_ms: 5 };
+    const marker = new RestoreMarker('later', false);
+    for (const paxos_group of machine.paxos_groups) marker.mark(paxos_group);
+    return machine.paxos_groups.map(({ features }) => features.last_restore.hold);
+  };
+  t.deepEqual(restoreWith(0), [{ since_ms: 5 }, { since_ms: 0 }]);
+  t.deepEqual(restoreWith(1), [null, null]);
+});
+
+test('a partition stays held through a move, and waits for the resume if its target is not held', async (t) => {
+  const { cluster, clock, store, run } = startVirtual(t);
+  cluster.serve_topology = { catalog_store: 1, removed_stores: [] };
+  const held = cluster.addStore(2);
+  const running = cluster.addStore(3);
+  const client = cluster.connect();
+  await run(client.catalog.createQueue('jobs', { stores: [1] }));
+  await run(sendAll(client, 'jobs', message('a')));
+  hold([store, held]);
+  like(t, (await run(client.restore.state())).held_stores, [{ store_id: 1 }, { store_id: 2 }]);
+  const counts = (): number[] => [store, held, running].map(({ state }) => state.count);
+  for (const store_id of [2, 3]) {
+    await run(client.moves.start({ queue: 'jobs', stores: [store_id] }));
+    await clock.advance(MINUTE_MS);
+    t.deepEqual(counts(), [0, 1, 0]);
+    t.deepEqual(await run(client.receive('jobs', { wait_ms: 1_000 })), []);
+  }
+  await run(sendAll(client, 'jobs', message('b')));
+  await run(resume(client));
+  await clock.until('the move has ended', () => running.state.count === 1 && held.state.count === 0);
+  t.deepEqual(bodiesOf(await run(client.receive('jobs', { max: 10, wait_ms: 1_000 }))), ['a', 'b']);
+});
+
+test('a held cluster lists the unfinished workflows that have run, in pages', async (t) => {
+  const { cluster, client, run, begin, next, send, signal } = await startWorkflows(t, { history_ms: MINUTE_MS });
+  const finished = await begin();
+  await finished.record('charge');
+  await finished.ack();
+  const parents = [await begin(), await begin(), await begin()];
+  for (const parent of parents) await parent.record('charge');
+  await parents[0]?.spawn('parts', 1);
+  const child = await next('parts');
+  await child.record('pack');
+  await send();
+  const limits = { ...MASTER_LIMITS, restored_journals_max: 2 };
+  cluster.createQueues = (_store, options) => new NamedQueues({ limits, ...options });
+  hold(cluster.stores);
+  await signal(await send(), 'paid');
+
+  const state = await run(client.restore.state());
+  const workflows = [
+    ...parents.map(({ id }) => ({ queue: 'orders', group: 'default', id })),
+    { queue: 'parts', group: 'default', id: child.id },
+  ];
+  t.deepEqual(await run(client.restore.workflows(state, 10)), { count: 4, workflows });
+  t.deepEqual(await run(client.restore.workflows(state, 2)), { count: 4, workflows: workflows.slice(0, 2) });
+});
