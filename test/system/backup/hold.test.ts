@@ -1,4 +1,7 @@
 /** The restore hold through the HTTP API, with nodes in this process. */
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { saveBackup } from '../../../src/ts/backup/file.js';
@@ -86,6 +89,33 @@ test.serial('a held cluster takes sends and says so, and its waiting workers run
   const again = await resume();
   t.is(again.status, 0);
   t.regex(again.stdout, /not held, so nothing has changed/);
+});
+
+test.serial('a held cluster pushes nothing and answers SQS with no message, until it is resumed', async (t) => {
+  const pushed: unknown[] = [];
+  const receiver = createServer((request, response) => {
+    pushed.push(request.url);
+    response.end();
+  }).listen(0, '127.0.0.1');
+  t.teardown(() => receiver.close().closeAllConnections());
+  await once(receiver, 'listening');
+  const { client, request, url, relays } = await restore(t, await (await start(t)).backUp(), true);
+  const orders = await client.createQueue('orders', { groups: ['default', 'hooks'] });
+  await orders.send('a');
+  const hook = `http://127.0.0.1:${(receiver.address() as AddressInfo).port}/hook`;
+  await request('PUT', '/v1/queues/orders/groups/hooks/push', { url: hook });
+  await until('a gateway serves the push', async () => (await orders.group('hooks').pushInfo())?.state === 'active');
+  async function receiveBySqs(): Promise<number> {
+    const headers = { 'x-amz-target': 'AmazonSQS.ReceiveMessage', 'content-type': 'application/x-amz-json-1.0' };
+    const body = JSON.stringify({ QueueUrl: `${url}/000000000000/orders`, WaitTimeSeconds: 1 });
+    const reply = await fetch(url, { method: 'POST', headers, body });
+    t.is(reply.status, 200);
+    return JSON.parse(await reply.text()).Messages?.length ?? 0;
+  }
+  t.deepEqual([await receiveBySqs(), pushed], [0, []]);
+  await request('POST', '/v1/backup/resume', { incarnation: (await relays()).incarnation });
+  await until('the message is pushed', () => pushed.length === 1);
+  t.is(await receiveBySqs(), 1);
 });
 
 test.serial('the hold outlasts a restart, a backup and a recovery, and a late resume ends no later hold', async (t) => {

@@ -54,7 +54,8 @@ export async function signalMessage(
       record: encode('JournalEntry', { name, value }),
       change: change && ticket ? withNotes(change, { ticket }) : change,
       is_watched: until_read,
-      sent_ms: 0,
+      // No wait times out in a held store, so the signal counts as sent at the time of the backup.
+      sent_ms: context.now(paxos_group).restore_hold?.since_ms ?? 0,
       first_verdict: Verdict.none,
       ...names,
     };
