@@ -308,7 +308,16 @@ test('of the commands of numbered queues, only those that free space pass the la
       fitsInReserve({ admitsWork: () => false, admitsCarry: () => admits }, 0, [Uint8Array.of(kind)]) ? name : [],
     );
   t.deepEqual(fitting(false), ['cursors', 'drop', 'partition', 'catalog', 'member_list', 'end_restore_hold']);
-  t.deepEqual(fitting(true), ['cursors', 'drop', 'fence', 'partition', 'catalog', 'member_list', 'store_list']);
+  t.deepEqual(fitting(true), [
+    'cursors',
+    'drop',
+    'fence',
+    'partition',
+    'catalog',
+    'member_list',
+    'store_list',
+    'end_restore_hold',
+  ]);
 });
 
 test('after every command of numbered queues has been repeated on a full disk, acks and drops still work', async (t) => {
