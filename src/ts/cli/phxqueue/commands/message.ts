@@ -1,5 +1,5 @@
 /** `phxqueue message`: shows one message, waits for its outcome, signals it, moves its time or ends it. */
-import { type Command, Option } from 'commander';
+import { type Command, InvalidArgumentError, Option } from 'commander';
 import { UsageError } from '../../../common/options/command_line.js';
 import { withoutStack } from '../../../common/text/error_text.js';
 import { describeSignalReply, type SignalReply } from '../../../common/text/step_text.js';
@@ -155,6 +155,8 @@ export function register(program: Command): void {
 
 /** Returns the message id within a `webhook-id`, and any other text as it is. */
 function messageIdOf(text: string): string {
+  if (/^msg_[\da-f]{32}$/.test(text))
+    throw new InvalidArgumentError("With stable_keys, use the request's header phxqueue-message-id instead.");
   return /^msg_([\da-f-]{36})_\d+_[\da-z]+$/.exec(text)?.[1] ?? text;
 }
 
