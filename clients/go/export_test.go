@@ -8,3 +8,14 @@ func (q *Queue) RestoreFrom(original *Queue, wall, monotonic time.Duration) {
 	p.usedAtWall, p.usedAt = p.usedAtWall.Add(-wall), p.usedAt.Add(-monotonic)
 	q.sender.producer = p
 }
+
+// KeyOfDelivery returns the key that a worker gives a delivery that has these fields and no key.
+func KeyOfDelivery(id, workID, group string, continuations int64) string {
+	var e encoder
+	e.text(12, id)
+	e.text(52, workID)
+	e.message(45, func() { e.text(2, "start"); e.number(9, continuations) })
+	d := new(decoder).delivery(e.data)
+	d.Group = group
+	return d.deriveKey()
+}

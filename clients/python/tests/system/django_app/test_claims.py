@@ -159,3 +159,32 @@ def test_django_needs_postgresql_and_the_outbox(configure, message, keys, proble
     configure(**keys)
     with pytest.raises(ImproperlyConfigured, match=problem):
         phxqueue.django.claim(message)
+
+
+def test_a_follow_up_that_a_replay_sends_again_is_claimed_once(admin, client, queue):
+    queue.update(stable_keys=True)
+    target, claims = client.create_queue(f"{queue.name}-target", stable_keys=True), []
+    queue.send("order")
+    for _ in range(2):
+        [order] = until(lambda: queue.receive(wait_ms=1_000))
+        order.send_on_ack(target, "booking")
+        order.ack()
+        [booking] = until(lambda: target.receive(wait_ms=1_000))
+        claims.append(claim(admin, booking, work=int))
+        queue.group().replay(since="2000-01-01T00:00:00Z")
+    assert claims == [True, False]
+
+
+def test_the_claim_of_a_step_counts_the_continuations_only_in_its_version(admin, queue):
+    def handle(message):
+        if message.step.carried is None:
+            message.step.continue_as_new("again")
+        message.step.run("book", lambda: claim(admin, message, work=int))
+        return [message.inbox_id, claim(admin, message, work=int)]
+
+    queue.update(stable_keys=True)
+    sent = queue.send("order")
+    queue.work(handle)
+    assert queue.result(sent.id) == [f"{sent.id}~1", True]
+    rows = [row for (row,) in admin.execute("select to_json(inbox)::text from phxqueue.inbox") if sent.id in row]
+    assert sorted("~1" in row for row in rows) == [False, True]
