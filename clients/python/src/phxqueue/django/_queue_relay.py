@@ -4,6 +4,7 @@ It takes the same steps as the relay of the Node.js package, so both can serve o
 explains why those steps store each row once.
 """
 
+import json
 import math
 import re
 from collections.abc import Generator
@@ -17,6 +18,7 @@ from .._limits import BATCH_MESSAGES_MAX
 from .._session import Session
 from ..postgres._rows import ID_HEADER
 from ..postgres._statements import sqlstate_of
+from ._batches import is_about_rows, rows_of, to_request, to_verdicts
 from ._outbox import QUEUE_REFUSALS
 from ._relay_connection import RelayConnection
 
@@ -34,6 +36,14 @@ _OUTBOX_ID = re.compile(r"[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}")
 
 
 @dataclass(frozen=True)
+class OutboxIdentity:
+    """The outbox's own random id, and a name by which an operator can find its database."""
+
+    id: str
+    name: str
+
+
+@dataclass
 class RelayContext:
     """What the relays of all queues share."""
 
@@ -42,6 +52,13 @@ class RelayContext:
     database: RelayConnection
     session: Session
     keep_ms: int
+    # Without one, the schema is outdated or the role lacks rights, and only sends are relayed.
+    identity: OutboxIdentity | None = None
+
+
+def needs_operator(error: Exception | None) -> bool:
+    """Whether an error makes rows wait until an operator changes the cluster, whichever relay is active."""
+    return isinstance(error, PhxQueueError) and error.code in ("upgrade_required", "stable_keys_off")
 
 
 class _LeaseLostError(Exception):
@@ -57,10 +74,20 @@ class QueueRelay:
         self.needs_check = True
         # Whether the latest step has found that the API key lacks the right to send.
         self.is_forbidden = False
+        # Why rows of this queue are not being sent, as of the latest step.
+        self.problem: PhxQueueError | None = None
+        # The number of checks that have begun, and the numbers of the latest that found the queue, and that did not.
+        self.begun_checks = 0
+        self.last_good_check = 0
+        self.last_missing_check = 0
         self._context = context
         self._database = context.database
         # The id and the last number of the source that may get further numbers. Without one, a new source starts.
         self._source: tuple[str | None, int | None] = (None, None)
+        # What the latest check has learnt of the cluster. It is None if the relay has no identity.
+        self._cluster: Json | None = None
+        # The id of the outbox, if the cluster takes aborts and signals and gives verdicts.
+        self._outbox_id: str | None = None
         self._has_old_rows = False
         self._records_ids = False
         self._rows_max = BATCH_MESSAGES_MAX
@@ -75,16 +102,19 @@ class QueueRelay:
 
     def _step(self) -> Step[bool]:
         try:
-            if self.needs_check:
-                yield from self._check()
+            if self.needs_check and not (yield from self._check()):
+                self.needs_check = True
+                return True
             if self._has_old_rows:
                 for source in self._delete_old_rows(has_queue=True):
                     yield from self._request("DELETE", f"sources/{source}?force=true")
             return (yield from self._send_batch()) or self._has_old_rows
         except Exception as error:
             self.needs_check = True
-            if isinstance(error, PhxQueueError) and error.code in QUEUE_REFUSALS:
-                return self._set_queue_aside(error)
+            if isinstance(error, PhxQueueError):
+                self.problem = error
+                if error.code in QUEUE_REFUSALS:
+                    return self._set_queue_aside(error)
             if sqlstate_of(error) in _ENCODING_CODES and (
                 problem := self._call_as_holder("fail_unreadable", self.name)
             ):
@@ -96,14 +126,18 @@ class QueueRelay:
         yield (reply := self._context.session.request(method, f"/v1/queues/{self.name}/{route}", body))
         return reply.result()
 
-    def _check(self) -> Step[None]:
-        """Finds out whether the cluster or the database has been restored from a backup."""
+    def _check(self) -> Step[bool]:
+        """Finds out whether either side has been restored, or the queue deleted. Returns whether it is done."""
         self.needs_check = False
+        self.begun_checks += 1
         may_insert = "select has_table_privilege(to_regclass('phxqueue.message_ids'), 'insert')"
         self._records_ids = bool(self._database.execute(may_insert))
         # The database is read first, so that a mark of the cluster can be lower only if the cluster has gone back.
         sources = self._database.select("select * from phxqueue.sources where queue = %s order by number", self.name)
-        marks = {each["id"]: each for each in (yield from self._request("GET", "sources"))["sources"]}
+        listing = yield from self._request("GET", "sources")
+        if not self._match_sources(listing):
+            return False
+        marks = {each["id"]: each for each in listing["sources"]}
         self._source = (None, None)
         for source in sources:
             mark = marks.get(source["id"], {"stored_through": 0, "highest_sequence": 0})
@@ -115,6 +149,22 @@ class QueueRelay:
                 self._source = (source["id"], source["numbered_through"])
         self._retry_refused()
         self._has_old_rows = True
+        self.last_good_check = self.begun_checks
+        return True
+
+    def _match_sources(self, listing: Json) -> bool:
+        """Returns False if it has moved rows of a deleted queue, after which the check must begin again."""
+        if (identity := self._context.identity) is None:
+            self._cluster = self._outbox_id = None
+            return True
+        self._cluster = {name: listing[name] for name in ("queue_id", "incarnation", "has_controls") if name in listing}
+        self._outbox_id = identity.id if listing.get("has_controls") else None
+        match = self._database.call("match_sources", self._context.id, self.name, json.dumps(listing))
+        if match["state"] == "lease_lost":
+            raise _LeaseLostError
+        if problem := match.get("error"):
+            logger.error("outbox rows of a deleted queue are set aside: %s", problem)
+        return bool(match["state"] == "ready")
 
     def _retry_refused(self) -> None:
         """All rows return before any is numbered, which keeps their order."""
@@ -134,43 +184,63 @@ class QueueRelay:
 
     def _send_batch(self) -> Step[bool]:
         """Returns whether another batch should follow at once."""
-        batch = self._database.call("next_batch", self._context.id, self.name, *self._source, self._rows_max)
-        if batch is None:
+        batch = self._next_batch()
+        if batch is None or "waits" in batch:
+            self.problem = None if batch is None else _waiting_error(self.name, batch["waits"])
             return False
-        messages, is_new = batch["messages"], batch["numbered_through"] is not None
+        count, is_new = len(rows_of(batch)), batch["numbered_through"] is not None
         if is_new:
             self._source = (batch["id"], batch["numbered_through"])
         try:
             yield from self._post(batch)
         except PhxQueueError as error:
-            if len(messages) > 1 and (_is_about_rows(error) or error.code in FULL_CODES):
+            if count > 1 and (is_about_rows(error) or error.code in FULL_CODES):
                 # Halving finds the row at fault, or the part for which the queue has room.
-                self._rows_max = math.ceil(len(messages) / 2)
-            elif _is_about_rows(error):
+                self._rows_max = math.ceil(count / 2)
+            elif is_about_rows(error):
                 self._call_as_holder("fail_row", batch["source"], batch["first"], error.code, _to_ascii(error.detail))
                 logger.error("an outbox row of queue %s is set aside: %s", self.name, error)
             else:
                 raise
             return True
-        self._database.call("confirm", batch["source"], batch["previous"], batch["first"] + len(messages) - 1)
-        is_full = len(messages) == self._rows_max
+        self.problem = None
+        is_full = count == self._rows_max
         self._rows_max = min(2 * self._rows_max, BATCH_MESSAGES_MAX)
         # A poll finds new rows, but not those that were numbered earlier.
-        return is_full or not is_new
+        return is_full or not is_new or batch.get("has_more", False) or "controls" in batch
+
+    def _next_batch(self) -> Any:
+        values = (self._context.id, self.name, *self._source, self._rows_max)
+        if self._cluster is None:
+            return self._database.call("next_batch", *values)
+        return self._database.call("next_rows", *values, json.dumps(self._cluster))
 
     def _post(self, batch: Json) -> Step[None]:
-        """Records the ids of the messages that the queue has stored, and raises unless it has all of them."""
-        source = {"id": batch["id"], "first_sequence": batch["first"], "previous_sequence": batch["previous"]}
-        reply = yield from self._request("POST", "messages", {"messages": batch["messages"], "source": source})
-        if len(results := reply.get("results", [])) != len(batch["messages"]):
+        """Records what the queue has done with each row, and confirms them. It raises unless the queue has them all."""
+        reply = yield from self._request("POST", *to_request(batch, self._outbox_id))
+        if len(results := reply.get("results", [])) != len(rows_of(batch)):
             raise PhxQueueError("bad_reply", "the reply lacks results")
-        # If some partitions have stored their parts, the repetition of the batch does not return those ids again.
-        self._record_ids(batch["messages"], [result.get("id") for result in results])
-        if problem := next((result["error"] for result in results if "error" in result), None):
+        problem = next((result["error"] for result in results if "error" in result), None)
+        # If some partitions have stored their parts, the repetition of the batch may not return those ids again.
+        if "messages" in batch:
+            self._record_ids(batch["messages"], [result.get("id") for result in results])
+        if self._outbox_id is not None:
+            self._record_verdicts(batch, results, is_complete=problem is None)
+        elif problem is None:
+            self._database.call("confirm", batch["source"], batch["previous"], batch["first"] + len(results) - 1)
+        if problem is not None:
             raise from_problem(problem)
 
+    def _record_verdicts(self, batch: Json, results: list[Json], *, is_complete: bool) -> None:
+        place = (batch["source"], batch["previous"], batch["first"])
+        for each in self._database.call("record_results", self._context.id, *place, to_verdicts(results), is_complete):
+            if each["code"] == "signal_late":
+                logger.warning("a signal of queue %s came too late after a restore: %s", self.name, each["error"])
+            else:
+                logger.error("an outbox row of queue %s is set aside: %s: %s", self.name, each["code"], each["error"])
+
     def _record_ids(self, messages: list[Any], ids: list[str | None]) -> None:
-        """Lets programs that use the Node.js package find a message by its `outbox-id`."""
+        """Lets aborts, signals and programs that use the Node.js package find a message by its `outbox-id`."""
         outbox_ids = ((message.get("headers") or {}).get(ID_HEADER, "") for message in messages)
         found = {each: id for each, id in zip(outbox_ids, ids, strict=True) if id and _OUTBOX_ID.fullmatch(each)}
         if found and self._records_ids:
@@ -184,6 +254,7 @@ class QueueRelay:
             logger.warning("outbox rows are set aside until queue %s accepts them: %s", self.name, error)
         if error.code != "queue_not_found":
             return count > 0
+        self.last_missing_check = self.begun_checks
         self._delete_old_rows(has_queue=False)
         return count > 0 or self._has_old_rows
 
@@ -197,14 +268,15 @@ class QueueRelay:
             count = database.execute(delete, self.name, keep_ms, _DELETED_BATCHES_MAX)
             self._has_old_rows |= count == _DELETED_BATCHES_MAX
         ended = database.select("select phxqueue.delete_sources(%s, %s) as id", self.name, has_queue)
+        if self._context.identity is not None:
+            self._has_old_rows |= database.call("delete_verdicts", self.name)
         return [source["id"] for source in ended]
 
 
-def _is_about_rows(error: PhxQueueError) -> bool:
-    """Whether the cluster will always refuse one of the messages, as opposed to the request around them."""
-    if error.code in ("message_too_large", "invalid_json") or error.status == 413:
-        return True
-    return error.status == 400 and (error.field or "").startswith("messages")
+def _waiting_error(queue: str, waits: str) -> PhxQueueError:
+    rows = "all rows" if waits == "queue" else "aborts and signals, and the messages that depend on them,"
+    remedy = "upgrade all nodes, and raise the feature level to 8"
+    return PhxQueueError("upgrade_required", f'{rows} wait in the outbox of queue "{queue}": {remedy}')
 
 
 def _to_ascii(text: str) -> str:

@@ -11,16 +11,19 @@ from concurrent.futures import Future
 from dataclasses import dataclass
 
 from .._client import BaseClient
-from .._errors import FULL_CODES, PhxQueueError, logger
+from .._errors import FULL_CODES, PhxQueueError, logger, warn_once
 from .._io import backoff, now
 from .._json import Json
 from .._session import Session
 from .._working.repeats import CLOSE_GRACE_S
 from ._outbox import QUEUE_REFUSALS
-from ._queue_relay import QueueRelay, RelayContext, Step
+from ._queue_relay import OutboxIdentity, QueueRelay, RelayContext, Step, needs_operator
 from ._relay_connection import RelayConnection
+from ._relay_reports import RelayReports
 from ._settings import get_settings
 
+# The version of the schema that this relay knows. It takes the lease from a relay that knows only an older one.
+_SCHEMA_VERSION = 5
 # The schema gives the lease to another relay after 5 s.
 _RENEW_S = 1
 # How often the relay compares each queue's sources with the cluster, and deletes old rows.
@@ -107,6 +110,11 @@ class _Schedule:
     pauses: Iterator[float] | None = None
     retry_at: float = -math.inf
 
+    @property
+    def is_ready(self) -> bool:
+        """Whether the queue would send new rows at once."""
+        return self.step is None and self.pauses is None and not needs_operator(self.queue.problem)
+
 
 class _Relay:
     """Everything here runs on the relay's thread."""
@@ -122,6 +130,19 @@ class _Relay:
         self._poll_s = _POLL_S_MIN
         # When the outage of each queue may be logged again. None stands for the database.
         self._report_at: dict[str | None, float] = {}
+        # It exists while the relay is active and has an identity.
+        self._reports: RelayReports | None = None
+
+    @property
+    def queues(self) -> dict[str, QueueRelay]:
+        return {name: each.queue for name, each in self._schedules.items()}
+
+    def check_queues_now(self) -> None:
+        """A restored cluster waits for the relay, so the queues that have failed during its outage skip their pause."""
+        self._check_queues()
+        for schedule in self._schedules.values():
+            schedule.pauses = None
+            schedule.retry_at = -math.inf
 
     def run(self) -> None:
         is_notified = False
@@ -131,8 +152,12 @@ class _Relay:
                     self._hold_lease()
                 if self._is_active and (is_notified or now() >= self._poll_at):
                     self._poll(is_notified)
+                if self._reports is not None:
+                    self._reports.advance()
             except Exception as error:
                 self._set_active(False)
+                # The database may come back from a backup, with an older schema.
+                self._context.identity = None
                 self._report_outage(None, error)
                 self._database.close()
             self._advance_steps()
@@ -146,15 +171,31 @@ class _Relay:
 
     def _hold_lease(self) -> None:
         self._renew_at = now() + _RENEW_S
+        if self._context.identity is None:
+            self._identify()
+        identity = self._context.identity
         if self._schedules and all(each.is_failing for each in self._schedules.values()):
             # A relay that cannot send lets its lease expire, but keeps trying until another one takes it.
             query = "select exists (select from phxqueue.relay where holder = %s)"
             self._set_active(self._database.execute(query, self._context.id))
         else:
-            self._set_active(self._database.call("hold_lease", self._context.id))
+            version = [] if identity is None else [_SCHEMA_VERSION]
+            self._set_active(self._database.call("hold_lease", self._context.id, *version))
         self._database.listen(self._is_active)
         if self._is_active and now() >= self._check_at:
             self._check_queues()
+        if self._is_active and identity is not None and self._reports is None:
+            self._reports = RelayReports(self._context, identity, self, self._wakeup.wake)
+
+    def _identify(self) -> None:
+        if not self._database.execute("select to_regproc('phxqueue.identify') is not null"):
+            return
+        if (found := self._database.call("identify")) is None:
+            warn_once("the relay sends no aborts and signals until its role may use all tables of the schema phxqueue")
+            return
+        self._context.identity = OutboxIdentity(found["id"], found["name"])
+        for schedule in self._schedules.values():
+            schedule.queue.needs_check = True
 
     def _set_active(self, is_active: bool) -> None:
         if is_active != self._is_active:
@@ -162,6 +203,7 @@ class _Relay:
             self._is_active = is_active
             # Another relay may number rows before this one is active again, so what it knows is out of date.
             self._schedules.clear()
+            self._reports = None
             self._check_at = self._poll_at = -math.inf
 
     def _check_queues(self) -> None:
@@ -173,8 +215,9 @@ class _Relay:
         self._schedules = {name: each for name, each in self._schedules.items() if each.is_due or each.step}
 
     def _poll(self, is_notified: bool) -> None:
-        found = [self._wake(row["name"]) for row in self._database.select("select phxqueue.waiting_queues() as name")]
-        is_busy = is_notified or any(each.step is None and each.pauses is None for each in found)
+        function = "waiting_queues" if self._context.identity is None else "queues_with_rows"
+        found = [self._wake(row["name"]) for row in self._database.select(f"select phxqueue.{function}() as name")]
+        is_busy = is_notified or any(each.is_ready for each in found)
         self._poll_s = _POLL_S_MIN if is_busy else min(4 * self._poll_s, _POLL_S_MAX)
         self._poll_at = now() + self._poll_s
 
@@ -201,8 +244,11 @@ class _Relay:
             schedule.is_due |= end.value
             schedule.step = schedule.pauses = None
             schedule.is_failing = schedule.queue.is_forbidden
+            if (problem := schedule.queue.problem) is not None and needs_operator(problem):
+                self._report_outage(schedule.queue.name, problem)
         except Exception as error:
-            schedule.is_failing = not (isinstance(error, PhxQueueError) and error.code in FULL_CODES)
+            is_full = isinstance(error, PhxQueueError) and error.code in FULL_CODES
+            schedule.is_failing = not is_full and not needs_operator(error)
             schedule.pauses = schedule.pauses or backoff(longest_s=_RETRY_S_MAX)
             schedule.is_due, schedule.step, schedule.retry_at = True, None, now() + next(schedule.pauses)
             self._report_outage(schedule.queue.name, error)
@@ -217,7 +263,8 @@ class _Relay:
         if not self._is_active:
             return self._renew_at
         starts = [each.retry_at for each in self._startable()] if self._has_room() else []
-        return min(self._renew_at, self._poll_at, *starts)
+        report_at = math.inf if self._reports is None else self._reports.next_time
+        return min(self._renew_at, self._poll_at, report_at, *starts)
 
     def _report_outage(self, queue: str | None, error: Exception) -> None:
         self._report_at = {each: time for each, time in self._report_at.items() if time > now()}

@@ -20,7 +20,7 @@ INSERT = "insert into project_entry (text) values (%s)"
 
 def _handle(tx, is_async, **parts):
     claim = functools.partial(postgres.aclaim if is_async else postgres.claim, tx)
-    return SimpleNamespace(raw_claim=claim, rollback=tx.rollback, close=tx.close, **parts)
+    return SimpleNamespace(tx=tx, raw_claim=claim, rollback=tx.rollback, close=tx.close, **parts)
 
 
 async def _psycopg(is_async):

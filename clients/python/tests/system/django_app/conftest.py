@@ -17,6 +17,7 @@ from project import settings as project_settings
 from support import ROOT, TIMEOUT_MS
 
 import phxqueue.django
+from phxqueue.django import _relay
 
 # The variable DJANGO_SETTINGS_MODULE would reach the processes of other tests.
 settings.configure(**{name: value for name, value in vars(project_settings).items() if name.isupper()})
@@ -106,3 +107,10 @@ def start(postgres, url, tmp_path):
         process.kill()
         process.wait()
         print(process.output.read_text())
+
+
+@pytest.fixture
+def hurry(monkeypatch):
+    """Makes the relay renew its lease and check its queues more often."""
+    monkeypatch.setattr(_relay, "_RENEW_S", 0.05)
+    monkeypatch.setattr(_relay, "_CHECK_S", 0.1)

@@ -8,6 +8,7 @@ import pytest
 from django.db import OperationalError, connection, transaction
 from django.db.backends.signals import connection_created
 from postgres_server import connect, drop_connections
+from relays import one, until_relayed
 from support import stored, until
 
 from phxqueue import PhxQueueError
@@ -17,13 +18,7 @@ from phxqueue.django._relay import running_relay
 from phxqueue.django._relay_connection import RelayConnection
 from phxqueue.postgres import INSTALL_SQL
 
-pytestmark = pytest.mark.usefixtures("configure")
-
-
-@pytest.fixture(autouse=True)
-def hurry(monkeypatch):
-    monkeypatch.setattr(_relay, "_RENEW_S", 0.05)
-    monkeypatch.setattr(_relay, "_CHECK_S", 0.1)
+pytestmark = pytest.mark.usefixtures("configure", "hurry")
 
 
 def send_all(queue, *bodies):
@@ -31,19 +26,11 @@ def send_all(queue, *bodies):
         return [send(getattr(queue, "name", queue), body, key="k") for body in bodies]
 
 
-def one(admin, query):
-    return (admin.execute(query).fetchone() or [None])[0]
-
-
-def until_relayed(admin):
-    until(lambda: not one(admin, "select sum(waiting) from phxqueue.status"))
-
-
 def test_a_batch_is_stored_once_although_its_confirmation_fails(admin, client, queue, monkeypatch):
     call, failures = RelayConnection.call, [OSError("cut off")]
 
     def fail_once(self, function, *values):
-        if function == "confirm" and failures:
+        if function == "record_results" and failures:
             raise failures.pop()
         return call(self, function, *values)
 
@@ -123,6 +110,8 @@ def test_a_cluster_that_has_lost_confirmed_rows_gets_them_again(admin, client, q
         until_relayed(admin)
     queue.delete()
     client.create_queue(queue.name)
+    # In the same incarnation of the cluster, a new queue would mean a deletion.
+    admin.execute("update phxqueue.sources set incarnation = 'lost'")
     with running_relay(client):
         assert until(lambda: stored(client, queue)) == ["1", "2"]
 
@@ -143,7 +132,7 @@ def test_a_relay_that_stops_gives_up_its_lease_and_another_takes_over(admin, cli
     with running_relay(client):
         first = until(lambda: one(admin, "select holder from phxqueue.relay"))
     assert one(admin, "select holder from phxqueue.relay") is None
-    admin.execute("insert into phxqueue.relay (holder, renewed_at) values (%s, now())", [first])
+    admin.execute("insert into phxqueue.relay (holder, renewed_at, version) values (%s, now(), 5)", [first])
     send_all(queue, 1)
     with running_relay(client):
         until(
