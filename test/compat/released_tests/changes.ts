@@ -5,7 +5,31 @@ import type { Moves, Patch } from './rewrite.js';
  * The outdated expectations. A patch may correct a result only if the release's result was wrong: a changed policy is
  * no corrected result. Any failure that no such patch explains is a bug in the current build.
  */
-export const PATCHES: readonly Patch[] = [];
+export const PATCHES: readonly Patch[] = [
+  {
+    file: 'clients/python/tests/system/django_app/test_django_relay.py',
+    wrong_result:
+      'A new queue got the finished rows of a deleted queue of its name, as if the cluster had been restored.',
+    outdated: `    queue.delete()
+`,
+    replacement: `    queue.delete()
+    admin.execute("update phxqueue.sources set incarnation = 'lost'")
+`,
+  },
+  {
+    file: 'clients/python/tests/system/django_app/test_django_relay.py',
+    private_name: 'The relay confirms a batch with the SQL function record_results.',
+    outdated: 'function == "confirm"',
+    replacement: 'function == "record_results"',
+  },
+  {
+    file: 'clients/python/tests/system/django_app/test_django_relay.py',
+    private_name:
+      'The row of the lease has the version of its holder, and the test stands in for a relay of this release.',
+    outdated: '(holder, renewed_at) values (%s, now())',
+    replacement: '(holder, renewed_at, version) values (%s, now(), 5)',
+  },
+];
 
 /**
  * The private modules that have moved, for example:
