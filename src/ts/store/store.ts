@@ -135,6 +135,7 @@ export class Store {
           body_bytes_max: addBodyBytesMax(configuration.topic.items_byte_size_limit),
           body_bytes_max_by_method: {
             Send: SEND_BODY_BYTES_MAX,
+            SendControls: SEND_BODY_BYTES_MAX,
             Settle: SEND_BODY_BYTES_MAX,
             MoveStep: SEND_BODY_BYTES_MAX,
           },

@@ -1,7 +1,7 @@
 /** The rows of an outbox over HTTP: their fields, their refusals, and the rights to abort. */
 import { randomUUID } from 'node:crypto';
 import test, { type ExecutionContext } from 'ava';
-import { BATCH_BYTES_MAX, SIGNAL_VALUE_BYTES_MAX } from '../../../src/ts/protocol/queues/limits.js';
+import { SIGNAL_VALUE_BYTES_MAX } from '../../../src/ts/protocol/queues/limits.js';
 import { CONTROLS_MAX } from '../../../src/ts/protocol/queues/verdicts.js';
 import { like } from '../../support/like.js';
 import { addKeyedGateway, startStore } from './fixture.js';
@@ -98,7 +98,5 @@ test('the largest requests of rows and of signals are accepted', async (t) => {
   t.is((await send(1, rows)).body.results.at(-1).verdict, 'stored_stable');
   const signal = { name: 'paid', value: JSON.stringify('v'.repeat(SIGNAL_VALUE_BYTES_MAX - 2)) };
   const signals = ids.slice(0, CONTROLS_MAX).map((outbox_id) => ({ outbox_id, signal }));
-  like(t, await control(1_001, signals), { status: 413, body: { field: 'controls' } });
-  const fitting = signals.slice(0, BATCH_BYTES_MAX / SIGNAL_VALUE_BYTES_MAX);
-  t.is((await control(1_001, fitting)).body.results?.at(-1).verdict, 'timely');
+  t.is((await control(1_001, signals)).body.results?.at(-1).verdict, 'timely');
 });

@@ -216,6 +216,18 @@ test('a row that is sent again with its abort is history_lost, unless it is know
   like(t, statuses, [{ state: 'settled', details: { outcome: 'aborted' } }, lost, lost]);
 });
 
+test('a row that is sent again before it is due cannot have begun', async (t) => {
+  const { sendRows, abort, clock } = await startOutbox(t);
+  await sendRows([{ name: 'a', deliver_at_ms: clock.wall_ms() + HOUR_MS, row: resent('stored_stable') }]);
+  t.is(await abort('a'), 'aborted_unstarted');
+});
+
+test('a row that first had no stable key gets none, although its queue now has the setting', async (t) => {
+  const { verdicts, poll } = await startOutbox(t);
+  t.deepEqual(await verdicts([{ name: 'a', row: resent('stored') }, { name: 'b' }]), ['stored', 'stored_stable']);
+  like(t, await poll(), [{ has_stable_key: false }, { has_stable_key: true }]);
+});
+
 test('below feature level 8, an outbox is refused, and the listing says so', async (t) => {
   const { sendRows, abort, store, cluster, run, relay } = await startOutbox(t, { stable_keys: false });
   store.log.level = 7;

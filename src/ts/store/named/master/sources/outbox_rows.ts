@@ -63,6 +63,7 @@ export function withOutboxRows(
   checkOutbox(context, partition, source);
   checkArgument([0, messages.length].includes(rows.length), 'the request needs no rows, or one for each message');
   const outbox_tag = hashOf(source.outbox);
+  const { wall_ms } = context.now(context.paxosGroupOf(partition));
   return (message, index) => {
     const row = rows[index] ?? FIRST_SEND;
     checkRow(partition, row);
@@ -72,8 +73,9 @@ export function withOutboxRows(
     const { stable_keys } = partition.settings;
     const prepared = prepare(Object.assign(message, { outbox_tag, has_plain_key }), index);
     prepared.outbox_id = indexedIdOf(partition, message);
+    const may_have_run = is_resent && message.deliver_at_ms <= wall_ms;
     // In any queue, a message that may have finished must not suppress later ones with its `dedup_id`.
-    prepared.may_have_run = is_resent && (stable_keys || message.dedup_mode === 'pending');
+    prepared.may_have_run = may_have_run && (stable_keys || message.dedup_mode === 'pending');
     const abort = row.abort && prepareAbort(partition, row.abort);
     prepared.row = { verdict, created_ms, is_resent, has_stable_key: getsStableKey(partition, message), abort };
     return prepared;
