@@ -5,6 +5,7 @@
 import type { Survivor } from './drain.js';
 import { checkFollowUps } from './follow_ups.js';
 import { type Delivery, describe, type History, instanceOfEntry, NEVER, type Stored, scopedKey } from './history.js';
+import { checkKeys } from './key_rules.js';
 import { checkLeases, groupBy, isAcknowledged } from './lease_rules.js';
 import { EXTRA_GROUP } from './queues.js';
 
@@ -14,6 +15,7 @@ export function brokenRules(history: History, survivors: readonly Survivor[] | n
   checkStoredOnce(history);
   checkSendOrder(history);
   checkLeases(history);
+  checkKeys(history);
   checkDeadLetters(history, by_message);
   checkFollowUps(history, survivors !== null);
   if (survivors !== null) {

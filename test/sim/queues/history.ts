@@ -2,9 +2,11 @@
  * The record of what the clients have asked for and have been told. All times are true simulated times, and Infinity
  * means "not so far". An operation is recorded when it begins, because its client may never learn the outcome.
  */
+
 import type { QueueEntry, SettleRequest } from '../../../src/ts/protocol/messages.js';
 import { formatMessageId } from '../../../src/ts/protocol/queues/ids.js';
 import { DEFAULT_PRIORITY } from '../../../src/ts/protocol/queues/limits.js';
+import { keysOf } from '../../../src/ts/store_client/queues/delivery_keys.js';
 import type { Message, ReceivedMessage } from '../../../src/ts/store_client/queues/receiver.js';
 import type { OutgoingMessage } from '../../../src/ts/store_client/queues/sender.js';
 import type { Counts } from '../replica/scenario.js';
@@ -70,6 +72,7 @@ export interface Delivery {
   /** The lease number from the receipt, which orders the deliveries of a partition and group. */
   readonly lease: number;
   readonly attempt: number;
+  readonly idempotency_key: string;
   readonly received_ms: number;
   /** The deliveries of the same key that came before this one in its reply. */
   ahead: readonly Delivery[];
@@ -90,6 +93,8 @@ export interface Intervention {
   readonly ids: readonly string[] | null;
   /** Limits a purge to one tenant, and to one key unless that is empty. */
   readonly filter?: { readonly tenant: string; readonly key: string };
+  /** Set for a replay or a redrive with `new_keys`. It says what the operation is certain to renew. */
+  readonly new_keys?: 'whole history' | 'some' | undefined;
   readonly began_ms: number;
   /** It stays `NEVER` if a request of the operation may take effect at any later time. */
   ended_ms: number;
@@ -244,6 +249,7 @@ export class History {
       group_id,
       lease,
       attempt,
+      idempotency_key: keysOf(received, receive.group).idempotency_key,
       received_ms: this.now_ms,
       ahead: [],
       renewed_ms: 0,

@@ -31,6 +31,7 @@ const RARE_PATHS: readonly string[] = [
   'a lease stays unconfirmed',
   'a log with named queues is truncated',
   'a master is paused',
+  'a message gets new keys',
   'a message is isolated',
   'a message is replaced',
   'a message joins a suspect',

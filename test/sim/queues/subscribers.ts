@@ -190,6 +190,7 @@ export class StreamWorker {
       const mayFindLeases = (): boolean => repeated || !is_open;
       const subscription = gateway.queues.subscribe(request.queue.name, {
         ...fields,
+        stable_keys: request.queue.settings.stable_keys,
         onDelivery: (delivery) => void write(delivery, true).catch(reject),
         ownMaster: (target) => (is_beside_master ? this.#masterOf(target, gateway, mayFindLeases) : undefined),
       });
