@@ -79,6 +79,8 @@ test.serial('a held cluster takes sends and says so, and its waiting workers run
   t.is((await fetch(`${url}/readyz`)).status, 200);
   const adding = await request<{ detail: string }>('POST', '/v1/cluster/stores', { addresses: ['127.0.0.1:1'] });
   t.regex(adding.body.detail, /held after a restore/);
+  t.regex((await resume('--only', 'pushes')).stderr, /need the paused.json/);
+  t.regex((await resume('paused.json', '--force')).stderr, /leave out the file/);
   t.deepEqual(bodies, []);
 
   t.regex((await resume()).stdout, /Resumed the cluster/);

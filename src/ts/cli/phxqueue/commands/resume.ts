@@ -57,7 +57,7 @@ export function register(program: Command): void {
 export function pausedOption(): Option {
   return new Option(
     '--paused',
-    'Pause every push and schedule, until "phxqueue backup resume". Give it on every node.',
+    'Pause every push and schedule, until "phxqueue backup resume FILE". Give it on every node.',
   );
 }
 
