@@ -1,8 +1,11 @@
 /** The keys that workers, the command line, push and SQS get from a queue with `stable_keys`. */
 import test, { type ExecutionContext } from 'ava';
 import { messageKey, stepKey } from '../../../src/ts/common/queue_api/identity.js';
-import type { Message, Queue } from '../../../src/ts/index.js';
+import type { Queue } from '../../../src/ts/index.js';
+import { QueueCalls } from '../../../src/ts/sdk/lease_thread/program/queue_calls.js';
+import { ReceivedRecord } from '../../../src/ts/sdk/transport/received_record.js';
 import { Transport } from '../../../src/ts/sdk/transport/transport.js';
+import { Message } from '../../../src/ts/sdk/working/message.js';
 import { startReceiver } from '../../gateway/push/fixture.js';
 import { sqsClient } from '../../gateway/sqs/fixture.js';
 import { like } from '../../support/like.js';
@@ -96,6 +99,28 @@ for (const transport of ['stream', 'http'] as const) {
     t.is(new Set(seen.flatMap(({ idempotencyKey, inboxId }) => [idempotencyKey, inboxId])).size, 6);
   });
 }
+
+test('direct sends and outbox rows with stable keys travel on the stream as records', async (t) => {
+  const queue = await (await open(t, url, { transport: 'stream' })).createQueue<number>(newName(), STABLE);
+  const row = { body: '1', headers: { 'outbox-id': ROW } };
+  await httpOf(t, queue).post('messages', { messages: [row], source: { id: 'outbox-a', first_sequence: 1 } });
+  await queue.send(2);
+  const messages = await queue.receive({ max: 2 });
+  t.deepEqual(
+    messages.map((message) => Message.leaseOf(message).json instanceof ReceivedRecord),
+    [true, true],
+  );
+});
+
+test('the lease thread finds a delivery with stable keys that its blocked worker has not read', async (t) => {
+  const queue = await (await open(t, url)).createQueue<number>(newName(), STABLE);
+  await queue.send(1);
+  const request = { request_id: 'unread', stable_keys: true };
+  const { messages } = await httpOf(t, queue).post<{ messages: Delivered[] }>('receive', request);
+  const servers = { urls: [url], headers: {}, tls: undefined };
+  const calls = new QueueCalls({ servers, queue: queue.name, group: undefined, name: 'worker', timeout_ms: 60_000 });
+  t.deepEqual(await calls.lookUp('unread', SETTINGS.leaseMs), [messages[0]?.receipt]);
+});
 
 test('a receive over HTTP without the declaration gets a final error that names the field', async (t) => {
   const queue = await (await open(t, url)).createQueue(newName(), STABLE);

@@ -7,7 +7,7 @@ import { countRows, installedPool, serialPostgresTest, untilRelayed } from '../.
 import { open, SETTINGS } from '../../../sdk/client/fixture.js';
 import { request } from '../../../serve/fixture.js';
 import { like } from '../../../support/like.js';
-import { startCluster } from '../../../support/processes.js';
+import { Run, startCluster } from '../../../support/processes.js';
 import { assertEventually, TEST_TIMEOUT_MS, until } from '../../../support/waiting.js';
 import { importEntry } from '../../names/sdk.js';
 import { loadRelease } from '../released_programs.js';
@@ -109,3 +109,20 @@ for (const version of ['0.4.0', '0.5.0', '0.6.0', '0.7.0'] as const) {
     }
   });
 }
+
+test.serial('a gateway of release 0.7.0 passes no message with stable keys on, even to a new worker', async (t) => {
+  const released = await loadRelease(t, '0.7.0');
+  const cluster = await startCluster(t, { nodes: 0 });
+  const node = await cluster.newNode();
+  await node.start(['--peers', node.address, '--self', node.address]).ready();
+  const gateway = new Run(released.program, ['gateway', '--peers', node.address, '--listen', '127.0.0.1:0']);
+  t.teardown(() => void gateway.child.kill('SIGKILL'));
+  await gateway.prints('"msg":"ready"');
+  const urls = [gateway.json.find(({ msg }) => msg === 'listening').url];
+  const queue = await (await open(t, node.url)).createQueue<string>('orders', { stableKeys: true, ...SETTINGS });
+  const old_queue = (await released.connect({ urls })).queue<string>('orders');
+  await old_queue.send('order');
+  await t.throwsAsync(old_queue.receive(), { code: 'invalid_argument', message: /upgrade the worker and its gateway/ });
+  like(t, await t.throwsAsync((await open(t, urls)).queue('orders').receive()), { retryable: false });
+  like(t, await queue.receive(), [{ body: 'order', attempt: 1 }]);
+});

@@ -1,8 +1,10 @@
 /** No message with stable keys reaches a receiver that has not declared `stable_keys`. */
 import test from 'ava';
+import { partitionOfKey } from '../../../../src/ts/store_client/queues/partitioning.js';
+import { gate } from '../../../sdk/client/fixture.js';
 import { like } from '../../../support/like.js';
 import { bodiesOf, message } from '../fixture.js';
-import { startMaster } from '../master/fixture.js';
+import { callService, startMaster } from '../master/fixture.js';
 import { startKeys } from './fixture.js';
 
 const REFUSAL = { reason: 'invalid_argument', field: 'stable_keys', outcome_unknown: false };
@@ -80,21 +82,24 @@ test('an undeclared request does not get the leases of a declared one with the s
   like(t, (await call('Lease', { stable_keys: true, ...request })).messages, [{ attempt: 1 }]);
 });
 
-test('a lease that is being replicated while the setting arrives gets only an earlier message', async (t) => {
-  const { create, turnOn, send, client, run, store, clock, take } = startKeys(t);
-  await create('jobs', { stable_keys: false });
-  await send('jobs', message('plain'));
-  // This lets later commands overtake the lease, which a real log never does.
-  let release = (): void => undefined;
-  const held = new Promise<void>((resolve) => {
-    release = resolve;
-  });
-  store.log.intercept = (operation) => operation === 'lease' && held;
-  const receiving = failureOf(client.receive('jobs', { max: 1 }));
+test('a lease that waits for the tokens of a rate limit while the setting arrives takes no message', async (t) => {
+  const { create, turnOn, send, cluster, run, store, clock, takeAll } = startKeys(t);
+  const { queue } = await create('jobs', { partitions: 2, rate_per_s: 1_000, stable_keys: false });
+  // The second partition asks the first one for its tokens.
+  const [key, later_key] = [...'abcdefgh'].filter((each) => partitionOfKey(queue, each) === 1);
+  await send('jobs', message('plain', { key }));
+  const tokens = gate();
+  const { call } = cluster.rpc;
+  cluster.rpc.call = async (...request) => {
+    if (request[2] === 'TakeRate') await tokens.opened;
+    return call(...request);
+  };
+  const target = store.queues.connection.targetOf({ queue, index: 1, group_id: 1 });
+  const leasing = failureOf(callService(store, 'Lease', target, { max: 1 }));
   await clock.advance(10);
   await turnOn('jobs');
-  await send('jobs', message('stable'));
-  release();
-  like(t, await run(receiving), [{ has_stable_key: false }]);
-  t.true((await take('jobs')).message.has_stable_key);
+  await send('jobs', message('stable', { key: later_key, priority: 9 }));
+  tokens.open();
+  like(t, await run(leasing), { reason: 'invalid_argument' });
+  t.deepEqual(bodiesOf((await takeAll('jobs')).map((job) => job.message)), ['stable', 'plain']);
 });

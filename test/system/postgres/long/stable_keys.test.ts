@@ -40,7 +40,7 @@ serialPostgresTest('a restore repeats no charge, booking, child, follow-up, refu
   for (const group of ['shipping', 'invoicing']) orders.work((message) => message.nack({ dead: true }), { group });
   effects.work(async (message) => {
     message_keys.add(message.idempotencyKey);
-    await book(message);
+    await message.step.run('book', () => book(message));
     await charge(message);
     handled.add(message.id);
   });
