@@ -10,20 +10,30 @@ import { checkQueryable, type Queryable, selectRows } from './database.js';
 /** The most batches whose ids one statement deletes. */
 const DELETED_BATCHES_MAX = 1_000;
 
-/** Stores the `ids` that a queue has returned for `messages`. */
+/** The two arrays of a row of `phxqueue.message_ids`. */
+export interface IdColumns {
+  readonly outbox_ids: readonly string[];
+  readonly message_ids: readonly string[];
+}
+
+/** Pairs the `ids` that a queue has returned with the outbox ids of their `messages`. */
+export function pairIds(messages: readonly unknown[], ids: readonly string[]): IdColumns {
+  // A row that the queue has refused can be any JSON, such as null.
+  const pairs = (messages as readonly ({ headers?: Record<string, string> } | null)[])
+    .map((message, at) => ({ outbox_id: message?.headers?.[OUTBOX_ID_HEADER] ?? '', id: ids[at] ?? '' }))
+    .filter(({ outbox_id, id }) => id && OUTBOX_ID.test(outbox_id));
+  return { outbox_ids: pairs.map(({ outbox_id }) => outbox_id), message_ids: pairs.map(({ id }) => id) };
+}
+
+/** Stores the ids of a batch without verdicts. */
 export async function recordIds(
   database: Queryable,
   queue: string,
-  messages: readonly unknown[],
-  ids: readonly string[],
+  { outbox_ids, message_ids }: IdColumns,
 ): Promise<void> {
-  // A row that the queue has refused can be any JSON, such as null.
-  const pairs = (messages as readonly ({ headers?: Record<string, string> } | null)[])
-    .map((message, at) => ({ outbox_id: message?.headers?.[OUTBOX_ID_HEADER] ?? '', id: ids[at] }))
-    .filter(({ outbox_id, id }) => id && OUTBOX_ID.test(outbox_id));
-  if (pairs.length === 0) return;
+  if (outbox_ids.length === 0) return;
   const insert = 'insert into phxqueue.message_ids (queue, outbox_ids, message_ids) values ($1, $2, $3)';
-  await database.query(insert, [queue, pairs.map(({ outbox_id }) => outbox_id), pairs.map(({ id }) => id)]);
+  await database.query(insert, [queue, outbox_ids, message_ids]);
 }
 
 /** Deletes some of a queue's ids that are older than `keep_ms`, and resolves to whether more may be left. */

@@ -13,7 +13,7 @@ import {
   postControls,
 } from './batch.js';
 import { commitAndRead, isEncodingError, mayInsert, type Queryable, selectRows, toAscii } from './database.js';
-import { deleteOldIds, recordIds } from './message_ids.js';
+import { deleteOldIds, pairIds, recordIds } from './message_ids.js';
 import { CHUNK_ROWS_MAX } from './relay_functions.js';
 
 /** With these codes the cluster refuses all rows of a queue, until an operator creates the queue or grants a right. */
@@ -247,11 +247,13 @@ export class QueueRelay {
   async #record(batch: Batch, count: number, { ids, verdicts, error }: BatchOutcome): Promise<void> {
     const { id, database, report } = this.#context;
     const { source, previous, first } = batch;
-    if (this.#records_ids && 'messages' in batch) await recordIds(database, this.name, batch.messages, ids);
+    const paired = pairIds('messages' in batch ? batch.messages : [], ids);
     if (!this.#setup?.cluster.has_controls) {
+      if (this.#records_ids) await recordIds(database, this.name, paired);
       if (error === undefined) await this.#call('confirm', source, previous, first + count - 1);
     } else if (verdicts.length > 0) {
-      const values = [id, source, previous, first, toAscii(JSON.stringify(verdicts)), error === undefined];
+      const results = toAscii(JSON.stringify(verdicts));
+      const values = [id, source, previous, first, results, error === undefined, paired.outbox_ids, paired.message_ids];
       for (const problem of await this.#call<{ code: string; error: string }[]>('record_results', ...values)) {
         const line =
           problem.code === 'signal_late' ? 'signal came too late after a restore' : 'outbox row is set aside';

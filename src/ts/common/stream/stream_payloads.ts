@@ -74,7 +74,7 @@ const ACK = new Table({
 // biome-ignore format: the fields share lines.
 const RESULT = new Table({
   error: [1, PROBLEM], id: [2, 'text'], duplicate: [3, 'bool'], ok: [4, 'bool'], deadline: [5, 'uint'],
-  abort_requested: [6, 'bool'], aborted: [7, 'bool'],
+  abort_requested: [6, 'bool'], aborted: [7, 'bool'], verdict: [8, 'text'], target: [9, 'text'],
 });
 
 /** The numbers by which a node recognizes a repeated send. */
@@ -84,7 +84,12 @@ export const PRODUCER = new Table({
   settled_below: [3, 'uint'],
   repeated: [4, 'bool'],
 });
-const SOURCE = new Table({ id: [1, 'text'], first_sequence: [2, 'uint'], previous_sequence: [3, 'uint'] });
+const SOURCE = new Table({
+  id: [1, 'text'],
+  first_sequence: [2, 'uint'],
+  previous_sequence: [3, 'uint'],
+  outbox: [4, 'text'],
+});
 const RESULTS = new Table({ results: [1, RESULT, 'list'] }, ['results']);
 
 /** The tables of a call's payload and of the payload of its successful reply. */
