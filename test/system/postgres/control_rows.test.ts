@@ -376,3 +376,26 @@ postgresTest('what is known about a row is deleted with the row, or with its sou
   await pool.query('delete from phxqueue.sent; delete from phxqueue.sources');
   t.deepEqual(await countsAfterCleaning(), [0, 0, 0]);
 });
+
+postgresTest(
+  'a forbidden abort is set aside only by the active relay, and a signal that turns late is reported',
+  async (t) => {
+    const pool = await installedPool(t);
+    const relay = await relayOn(pool, CLUSTER);
+    await outbox.signal(pool, 'orders', { dedupId: 'a' }, 'paid');
+    await outbox.abort(pool, 'orders', { dedupId: 'a' });
+    const answer = async (id: string, ...verdicts: string[]): Promise<unknown> => {
+      const { source, previous, first } = (await relay.next()) ?? {};
+      const results = JSON.stringify(verdicts.map((verdict) => ({ verdict, detail: 'needs control' })));
+      return relay.call('record_results', id, source, previous, first, results, true);
+    };
+    t.deepEqual(await answer(randomUUID(), 'timely', 'forbidden'), []);
+    like(t, await outbox.status(pool), [{ waiting: 2, failed: 0 }]);
+    like(t, await answer(relay.id, 'timely', 'forbidden'), [{ code: 'abort_forbidden' }]);
+    like(t, await outbox.failed(pool), [{ error: 'the abort of row 2 had no effect: needs control' }]);
+    await relay.call('rewind', 1, 0);
+    like(t, await answer(relay.id, 'late'), [{ code: 'signal_late' }]);
+    await relay.call('rewind', 1, 0);
+    like(t, await relay.next(), { controls: [{ verdict: 'timely' }] });
+  },
+);

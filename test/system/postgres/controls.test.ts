@@ -2,7 +2,7 @@
 import type { ExecutionContext } from 'ava';
 import type { Message, Queue } from '../../../src/ts/index.js';
 import { outbox } from '../../../src/ts/postgres.js';
-import { countRows, serialPostgresTest, untilRelayed } from '../../postgres/fixture.js';
+import { countRows, serialPostgresTest, startRelay, untilRelayed } from '../../postgres/fixture.js';
 import { problem } from '../../sdk/client/fake_server.js';
 import { gate, readyBodies } from '../../sdk/client/fixture.js';
 import { like } from '../../support/like.js';
@@ -112,6 +112,18 @@ serialPostgresTest('after two restores with lost replies, stored rows are stored
     t.deepEqual(await readyBodies(site.orders()), ['100', '200']);
   }
   await assertNothingFailed(t, site);
+});
+
+serialPostgresTest('a relay on a stream gets verdicts too', async (t) => {
+  const site = await startSite(t);
+  startRelay(t, site.pool, site.client());
+  const { outboxId } = await site.relayOrder('a');
+  await site.relayOrder('a');
+  const { rows } = await site.pool.query('select verdicts, targets from phxqueue.verdicts order by number');
+  t.deepEqual(rows, [
+    { verdicts: ['stored_stable'], targets: null },
+    { verdicts: ['duplicate'], targets: [outboxId] },
+  ]);
 });
 
 serialPostgresTest('after two restores with lost replies, a refunded order is not shipped', async (t) => {
