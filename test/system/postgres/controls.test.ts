@@ -114,7 +114,7 @@ serialPostgresTest('after two restores with lost replies, stored rows are stored
   await assertNothingFailed(t, site);
 });
 
-serialPostgresTest('a relay on a stream gets verdicts too', async (t) => {
+serialPostgresTest('a relay on a stream gets verdicts, and its sends carry aborts', async (t) => {
   const site = await startSite(t);
   startRelay(t, site.pool, site.client());
   const { outboxId } = await site.relayOrder('a');
@@ -124,6 +124,10 @@ serialPostgresTest('a relay on a stream gets verdicts too', async (t) => {
     { verdicts: ['stored_stable'], targets: null },
     { verdicts: ['duplicate'], targets: [outboxId] },
   ]);
+  site.orders().work(() => undefined);
+  await site.pool.query("select phxqueue.abort('orders', phxqueue.send('orders', '1', dedup_id => 'b'))");
+  await untilRelayed(site.pool);
+  like(t, (await site.orders().get({ dedupId: 'b' })).groups, [{ outcome: 'aborted', attempts: 0 }]);
 });
 
 serialPostgresTest('after two restores with lost replies, a refunded order is not shipped', async (t) => {

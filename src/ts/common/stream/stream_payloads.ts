@@ -33,7 +33,19 @@ const SENT = {
   retry: [24, new Table({ max_attempts: [1, 'uint'], backoff_min_ms: [2, 'uint'], backoff_max_ms: [3, 'uint'] })],
 } as const satisfies Record<FieldName, FieldEntry>;
 
-const NEW_MESSAGE = new Table({ ...CONTENT, ...SENT, handle_id: [30, 'uint'], queue: [31, 'text'] });
+// biome-ignore format: the fields share lines.
+const ROW_ABORT = new Table({
+  group: [1, 'text'], reason: [2, 'text'], force: [3, 'bool'], verdict: [4, 'text'], created_at: [5, 'text'],
+});
+// biome-ignore format: the fields share lines.
+const OUTBOX_ROW = new Table({
+  verdict: [1, 'text'], target: [2, 'text'], created_at: [3, 'text'], may_have_run: [4, 'bool'], abort: [5, ROW_ABORT],
+});
+
+// biome-ignore format: the fields share lines.
+const NEW_MESSAGE = new Table({
+  ...CONTENT, ...SENT, handle_id: [30, 'uint'], queue: [31, 'text'], row: [32, OUTBOX_ROW],
+});
 
 /** The payload of a reply with a status from 400 on. */
 // biome-ignore format: the fields share lines.

@@ -1264,8 +1264,8 @@ begin
 end $$;
 
 -- Returns the sends of a range, each with what the cluster must know about its row.
-create function phxqueue.sends_of(s phxqueue.sources, first_row bigint, last_row bigint, is_new boolean) returns json
-language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+create function phxqueue.sends_of(s phxqueue.sources, first_row bigint, last_row bigint, is_new boolean, carries_abort boolean)
+returns json language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
 declare
   sequences bigint[] := '{}';
   aborts json[] := '{}';
@@ -1274,9 +1274,7 @@ begin
     select coalesce(array_agg(row_sequence), '{}'), array_agg(options) into sequences, aborts
     from phxqueue.attach_aborts(s, first_row, last_row, true);
   end if;
-  if first_row > s.lost_through and sequences = '{}' and not exists (
-    select from phxqueue.sent where source = s.number and sequence between first_row and last_row and carried_abort is not null
-  ) then
+  if first_row > s.lost_through and sequences = '{}' and not carries_abort then
     return (select json_agg(message order by sequence) from phxqueue.sent
       where source = s.number and sequence between first_row and last_row);
   end if;
@@ -1395,7 +1393,7 @@ begin
     'has_more', batch.last_row < s.numbered_through,
     case when batch.is_control then 'controls' else 'messages' end,
     case when batch.is_control then phxqueue.controls_of(s, batch.first_row, batch.last_row)
-      when has_controls then phxqueue.sends_of(s, batch.first_row, batch.last_row, is_new)
+      when has_controls then phxqueue.sends_of(s, batch.first_row, batch.last_row, is_new, batch.first_refused is not null)
       else (select json_agg(message order by sequence) from phxqueue.sent
         where source = s.number and sequence between batch.first_row and batch.last_row) end);
 end $$;
@@ -1415,8 +1413,9 @@ end $$;
 
 -- Records the results of a request, and confirms its rows if is_complete. It sets the controls aside that the cluster has
 -- refused, and returns a list of their codes and errors. A signal that is no longer timely has the code signal_late.
+-- If a crash undoes this, the repetition of the request gets the same results, including the ids.
 create function phxqueue.record_results(relay_id uuid, source_number integer, previous bigint, first_row bigint, results json,
-  is_complete boolean)
+  is_complete boolean, outbox_ids text[] default null, message_ids text[] default null)
 returns json language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
 declare
   s phxqueue.sources;
@@ -1429,6 +1428,9 @@ begin
   set local synchronous_commit = off;
   select * into s from phxqueue.sources where number = source_number and sent_through = previous and not is_set_aside;
   if not found then return '[]'; end if;
+  if outbox_ids <> '{}' then
+    insert into phxqueue.message_ids (queue, outbox_ids, message_ids) values (s.queue, outbox_ids, message_ids);
+  end if;
   select array_agg(verdict), array_agg(target), array_agg(detail) into new_verdicts, new_targets, details
   from json_to_recordset(phxqueue.quote_escapes(results)) as r(verdict text, target text, detail text);
   last_row := first_row + cardinality(new_verdicts) - 1;
