@@ -68,7 +68,7 @@ for (const transport of ['stream', 'http'] as const) {
     });
   }
 
-  test(`over ${transport}, a worker goes on without an error when its queue gets the setting`, async (t) => {
+  test(`over ${transport}, a worker continues without an error when its queue gets the setting`, async (t) => {
     const client = await open(t, url, { transport });
     const queue = await client.createQueue<number>(newName(), SETTINGS);
     const runs: unknown[] = [];
@@ -103,7 +103,8 @@ for (const transport of ['stream', 'http'] as const) {
 test('direct sends and outbox rows with stable keys travel on the stream as records', async (t) => {
   const queue = await (await open(t, url, { transport: 'stream' })).createQueue<number>(newName(), STABLE);
   const row = { body: '1', headers: { 'outbox-id': ROW } };
-  await httpOf(t, queue).post('messages', { messages: [row], source: { id: 'outbox-a', first_sequence: 1 } });
+  const source = { id: 'outbox-a', first_sequence: 1, previous_sequence: 0, outbox: 'shop' };
+  await httpOf(t, queue).post('messages', { messages: [row], source });
   await queue.send(2);
   const messages = await queue.receive({ max: 2 });
   t.deepEqual(

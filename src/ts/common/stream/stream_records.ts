@@ -25,7 +25,7 @@ export const RecordTag = {
   body: bytesTag(1), key: bytesTag(2), header: bytesTag(3), dedup_id: bytesTag(4), delay_ms: numberTag(5),
   deliver_at_ms: numberTag(6), sent_at_ms: numberTag(7), priority: numberTag(30), tenant: bytesTag(31),
   dedup_mode: bytesTag(32), max_delay_ms: numberTag(33), retry: bytesTag(34), buffer_type: numberTag(9),
-  has_stable_key: numberTag(82), work_id: bytesTag(83),
+  has_stable_key: numberTag(82), work_id: bytesTag(83), outbox_tag: numberTag(90),
   header_name: bytesTag(1), header_value: bytesTag(2),
   max_attempts: numberTag(1), backoff_min_ms: numberTag(2), backoff_max_ms: numberTag(3),
 } as const;

@@ -25,7 +25,7 @@ for (const partitions of [1, 4]) {
     t.is((await take('jobs')).message.attempt, 1);
   });
 
-  test(`the setting ends an undeclared wait at ${partitions} partitions, and a declared one goes on`, async (t) => {
+  test(`the setting ends an undeclared wait at ${partitions} partitions, and a declared one continues`, async (t) => {
     const { create, turnOn, send, cluster, run, clock } = startKeys(t);
     await create('jobs', { partitions, stable_keys: false });
     let failure: unknown;
@@ -53,7 +53,7 @@ for (const partitions of [1, 4]) {
   });
 }
 
-test('a queue that is created again without the setting refuses nobody', async (t) => {
+test('a queue that is created again without the setting refuses no worker', async (t) => {
   const { create, send, client, cluster, run } = startKeys(t);
   await create('jobs', { partitions: 4 });
   const stale = cluster.connect();
