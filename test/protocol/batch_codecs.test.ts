@@ -114,7 +114,11 @@ for (const name of Object.keys(BATCH_CODECS) as MessageName[]) {
 
 test('a list of numbers may be packed or not, and unknown fields are skipped', (t) => {
   const writer = protobuf.Writer.create().uint32(8).int64(5).uint32(802).string('unknown').uint32(10).fork();
-  t.deepEqual(decode('SendResponse', writer.int64(6).int64(7).ldelim().finish()), { ids: [5, 6, 7], duplicates: [] });
+  t.deepEqual(decode('SendResponse', writer.int64(6).int64(7).ldelim().finish()), {
+    ids: [5, 6, 7],
+    duplicates: [],
+    rows: undefined,
+  });
 });
 
 test('a completed message has well-formed text and whole numbers, and shares only its bytes', (t) => {

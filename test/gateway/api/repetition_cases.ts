@@ -201,7 +201,7 @@ export const CASES: Readonly<Record<string, Case>> = {
         controls: [{ dedup_id: 'order', abort: {}, created_at: '2020-01-01T00:00:00Z' }],
       },
     ],
-    { answer: ({ results }) => results[0].verdict },
+    { answer: ({ results }) => results[0].verdict, is_timed: true },
   ),
   deleteSource: reverses(
     ['POST /messages', { messages: [{ body: 'a' }], source: { id: 'table', first_sequence: 1 } }],

@@ -26,7 +26,7 @@ const RULES: Readonly<Record<string, string>> = {
   'admin on some queue': 'listMoves',
   'send on some queue': 'reportRelay',
   any: 'createQueue getQueue getQueueCluster getGroup putGroup',
-  send: 'sendMessages sendRaw listSources getSource deleteSource signalMessage signalMessageByDedupId awaitSignalRead',
+  send: 'sendMessages sendRaw listSources getSource deleteSource sendControls signalMessage signalMessageByDedupId awaitSignalRead',
   receive:
     'receive ack nack extend release watchLeases recordStep suspend spawn checkWorkflowSupport failStep continueAsNew reportRunningSteps',
   read: 'listMessages getMessage getMessageByDedupId followStatus listDeadLetters listChildren',

@@ -3,6 +3,7 @@ import { OUTBOX_SOURCE_PREFIX } from '../../common/queue_api/message_fields.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import { checkKey, SIGNAL_VALUE_BYTES_MAX } from '../../protocol/queues/limits.js';
 import { ABORT_VERDICTS, CONTROLS_MAX, SIGNAL_VERDICTS, Verdict } from '../../protocol/queues/verdicts.js';
+import type { ControlOptions } from '../../store_client/queues/source_client.js';
 import type { SourceControl } from '../../store_client/queues/source_controls.js';
 import { Count, Name, parseInstant, shortText } from './fields.js';
 import { ApiError, invalidField } from './problem.js';
@@ -75,7 +76,12 @@ export const CONTROL_ROUTE: Route = route({
     const { outbox, first_sequence, previous_sequence } = body;
     const controls = body.controls.map((json, at) => toControl(json, `controls[${at}]`));
     const source = { id, outbox, first_sequence, previous_sequence };
-    const options = { may_control: caller.may('control', queue), caller: exchange };
+    const options: ControlOptions = {
+      may_control: caller.may('control', queue),
+      // A late request must not reach a new queue of the same name.
+      checkQueue: (entry) => exchange.checkQueue(entry),
+      caller: exchange,
+    };
     return { results: await client.sources.sendControls(queue, controls, source, options) };
   },
 });

@@ -36,6 +36,14 @@ export interface SourceSequence {
   readonly rows?: readonly Init<SourceRow>[] | undefined;
 }
 
+/** Options of a request of aborts and signals. */
+export interface ControlOptions extends CallOptions {
+  /** Whether the caller may abort the messages that its outbox has not sent. */
+  readonly may_control?: boolean;
+  /** Throws if the request is not meant for this queue. */
+  readonly checkQueue?: (queue: QueueEntry) => void;
+}
+
 /** A source, and its highest number in each partition. That is 0 where the source is unknown. */
 export interface SourceState {
   readonly id: string;
@@ -116,10 +124,11 @@ export class SourceClient {
     name: string,
     controls: readonly SourceControl[],
     source: SourceSequence,
-    options?: CallOptions & { readonly may_control?: boolean },
+    options?: ControlOptions,
   ): Promise<ControlResult[]> {
     const { id, first_sequence, previous_sequence, outbox } = source;
     return this.#catalog.withQueue(name, options, async (queue) => {
+      options?.checkQueue?.(queue);
       checkArgument(outbox !== undefined, 'aborts and signals need an outbox', 'outbox');
       checkInteger('the number of controls', controls.length, 1, CONTROLS_MAX);
       await this.#checkSequence(queue, source, options);
