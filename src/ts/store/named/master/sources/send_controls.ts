@@ -28,7 +28,7 @@ import { hashOf, signalIdHash } from '../workflows/names.js';
 import { checkOutbox, commandOfAbort, outboxIdBytes, outboxIdOf } from './outbox_rows.js';
 import { checkDurableSource } from './source_check.js';
 
-/** Who has sent a message, as its record says. */
+/** The outbox that has sent a message, according to its record. */
 interface Sender {
   /** Empty unless a relay has sent the message. */
   readonly outbox_id: string;
