@@ -83,6 +83,17 @@ for (const driver of DRIVERS) {
     );
     like(t, (await other.info()).groups, [{ ready: 5, delayed: 3 }]);
   });
+
+  goTest(`${driver}: an abort in the outbox ends its message exactly if it commits`, async (t, scene) => {
+    const { client, queue, other, pool, start } = scene;
+    await start(driver, 'abort');
+    await queue.result((await queue.send('')).id, PATIENT);
+    startRelay(t, pool, client);
+    await untilRelayed(pool);
+    t.deepEqual(await readyBodies(other), ['wanted']);
+    like(t, (await other.get({ dedupId: 'by id' }))?.groups, [{ outcome: 'aborted', reason: '5 €' }]);
+    t.deepEqual(await outbox.failed(pool), []);
+  });
 }
 
 goTest('work that adds a follow-up does not commit, because a redelivery would lose that', async (t, scene) => {

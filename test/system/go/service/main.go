@@ -35,6 +35,7 @@ func main() {
 		"fail_after_commit": s.claimOnce,
 		"mishaps":           s.claimWithMishap,
 		"outbox":            s.sendOptions,
+		"abort":             s.abortSends,
 		"child":             child,
 		"signal":            s.signal,
 	}

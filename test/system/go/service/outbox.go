@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"phxqueue"
@@ -30,4 +31,24 @@ func (s *service) sendOptions(ctx context.Context, m *message) error {
 		note(phxqueue.NewKind[string](s.other, "größe").SendTx(ctx, tx.Tx, "kind", phxqueue.WithDedupID("7")))
 		return nil
 	})
+}
+
+// abortSends sends three messages, and aborts two of them. An abort of the third is rolled back.
+func (s *service) abortSends(ctx context.Context, _ *message) error {
+	kind, wanted := phxqueue.NewKind[string](s.other, "größe"), phxqueue.Selector{DedupID: "wanted"}
+	check(s.inTransaction(ctx, func(tx transaction) error {
+		id, err := s.other.SendTx(ctx, tx.Tx, "by id", phxqueue.WithDedupID("by id"))
+		check(err)
+		_, err = kind.SendTx(ctx, tx.Tx, "by dedup id", phxqueue.WithDedupID("7"), phxqueue.WithKey("é"), phxqueue.WithTenant("acme"))
+		check(err)
+		_, err = s.other.SendTx(ctx, tx.Tx, "wanted", phxqueue.WithDedupID(wanted.DedupID))
+		check(err)
+		check(s.other.AbortTx(ctx, tx.Tx, phxqueue.Selector{OutboxID: id}, phxqueue.AbortOptions{Reason: "5 €"}))
+		return kind.AbortTx(ctx, tx.Tx, phxqueue.Selector{DedupID: "7", Key: "é", Tenant: "acme"}, phxqueue.AbortOptions{})
+	}))
+	_ = s.inTransaction(ctx, func(tx transaction) error {
+		check(s.other.AbortTx(ctx, tx.Tx, wanted, phxqueue.AbortOptions{}))
+		return errors.New("roll back")
+	})
+	return nil
 }

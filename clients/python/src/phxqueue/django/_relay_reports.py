@@ -76,7 +76,9 @@ class RelayReports:
         """When `advance` has work, unless a reply wakes the relay first."""
         if self._open_report is not None:
             return math.inf
-        return self._report_at if self._backlog is None else min(self._report_at, self._look_at)
+        # A blocked relay may stay so for days, and each look is a query.
+        is_catching_up = self._backlog is not None and self._reported != "blocked"
+        return min(self._report_at, self._look_at) if is_catching_up else self._report_at
 
     def advance(self) -> None:
         """Reads the reply to the last report, and begins the next one if it is due. It never waits for the cluster."""
