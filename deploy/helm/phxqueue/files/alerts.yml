@@ -94,7 +94,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "A restored store is held, and delivers nothing until `phxqueue backup resume`."
-          runbook: docs/operations/backup.md#hold-a-restored-cluster
+          runbook: docs/operations/after-a-disaster.md#restore-and-resume
       - alert: PhxQueueClockDiffers
         expr: abs(phxqueue_clock_offset_seconds) > 3
         for: 2m
