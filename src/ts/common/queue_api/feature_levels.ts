@@ -104,7 +104,6 @@ const FEATURE_LEVELS = {
   moves_at_level_8: [8, 'taking a partition from a store at feature level 8'],
   stable_keys: [8, 'stable_keys'],
   new_keys: [8, 'new_keys'],
-  stable_replays: [8, 'a replay that takes dead letters and keeps signals'],
   source_controls: [8, 'an abort or a signal from the outbox'],
   lost_history: [8, 'marking the messages that a lost cluster may have run'],
   restore_hold: [8, 'holding a restored cluster'],

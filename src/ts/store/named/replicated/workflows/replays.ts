@@ -23,6 +23,7 @@ export function rewindJournal(group: LeaseGroup, id: number, steps: StepBudget):
   if (workflows === null || journal === undefined) return;
   const { journals } = workflows;
   const { generation, replay, restart, signal_counts, signal_ids } = journals.sections;
+  steps.take(ROW_COST * journal.entries);
   const notes = replay.get(journal);
   if (notes?.earlier_keys === EarlierKeys.in_present_run) {
     // The recorded steps would run again under other keys, so the workflow continues as after a redrive.
@@ -35,7 +36,7 @@ export function rewindJournal(group: LeaseGroup, id: number, steps: StepBudget):
   const ids = signal_ids.list(journal);
   const skips_past_runs = notes?.has_lost_signals === 1 || notes?.earlier_keys === EarlierKeys.in_past_runs;
   const start = skips_past_runs ? generation.get(journal) : undefined;
-  steps.take(ROW_COST * (journal.entries + signals.length + ids.length));
+  steps.take(ROW_COST * (signals.length + ids.length));
   workflows.clearJournal(group, id);
   if (signals.length === 0 && counts === undefined && start === undefined) return;
   const successor = journals.get(group, id) ?? journals.create(id);
