@@ -161,6 +161,8 @@ function checkSettled(change: Change, was: Job, is: Job | undefined, observer: O
   const [earlier, outcome] = [was.status?.outcome, is?.status?.outcome];
   if (earlier === outcome || outcome === undefined || outcome === 'unknown' || was.dead_letters > 0) return;
   if (was.is_marked && outcome === 'aborted' && returns(change, was)) return;
+  // After a restore, the lost cluster may have run an aborted message that comes back.
+  if ((was.is_aborted || was.is_marked) && is?.is_lost && returns(change, was)) return;
   // Once the original has left the history, the status is that of a redriven copy.
   if (was.original?.position !== is?.original?.position) return;
   const settlement = (change.command.settle ?? change.command.ack_with_sends)?.settlement;

@@ -13,6 +13,8 @@ export function checkHold({ is_held, command, before, after, leased }: Change, o
     const has_expired = was.is_open && is?.status?.outcome === 'expired';
     observer.check(!has_expired, 'no message expires in a held store', was);
     const is_timed = was.status?.waiting_for === 'signal' || was.status?.waiting_for === 'sleep';
-    observer.check(!is_timed || is?.status?.state !== 'ready', 'no wait times out in a held store', was);
+    // A tick may finish a replay, which has put a second reference into the backlog.
+    const is_replayed = was.copies.slice(1).some(({ position }) => position === was.original?.position);
+    observer.check(!is_timed || is_replayed || is?.status?.state !== 'ready', 'no wait times out in a held store', was);
   }
 }
