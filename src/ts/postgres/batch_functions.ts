@@ -196,6 +196,12 @@ begin
   set local synchronous_commit = off;
   select * into s from phxqueue.sources where number = source_number and sent_through = previous and not is_set_aside;
   if not found then return '[]'; end if;
+  if first_row <= s.partly_through then
+    -- Some partitions have stored their parts of an earlier request, and now repeat those ids.
+    select array_agg(u.outbox_id), array_agg(u.message_id) into outbox_ids, message_ids from (
+      select * from unnest(outbox_ids, message_ids) except select * from phxqueue.message_ids_of(s.queue, outbox_ids)
+    ) u(outbox_id, message_id);
+  end if;
   if outbox_ids <> '{}' then
     insert into phxqueue.message_ids (queue, outbox_ids, message_ids) values (s.queue, outbox_ids, message_ids);
   end if;
@@ -240,7 +246,11 @@ begin
     insert into phxqueue.verdicts (queue, source, first_sequence, verdicts, targets)
     values (s.queue, s.id, first_row, new_verdicts, case when array_remove(new_targets, null) <> '{}' then new_targets end);
   end if;
-  if is_complete then perform phxqueue.confirm(s.number, previous, last_row); end if;
+  if is_complete then
+    perform phxqueue.confirm(s.number, previous, last_row);
+  elsif last_row > s.partly_through then
+    update phxqueue.sources set partly_through = last_row where number = s.number;
+  end if;
   return coalesce(problems, '[]');
 end $$;
 `;

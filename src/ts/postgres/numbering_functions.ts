@@ -46,7 +46,7 @@ begin
   end loop;
 end $$;
 
--- Lists the numbered sends of a range that an unsent abort names. With has_verdicts, an abort by dedup id passes over a
+-- Lists the numbered sends of a range that an unsent abort names. With has_verdicts, an abort by dedup id skips a
 -- resent row if a later one of that id was stored too.
 create function phxqueue.find_aborts(s phxqueue.sources, first_row bigint, last_row bigint, has_verdicts boolean)
 returns table (row_sequence bigint, abort_id bigint, options json) language plpgsql stable ${BY_INDEX} as $$

@@ -314,7 +314,7 @@ alter table phxqueue.sent add column action text, add column carried_abort json;
 alter table phxqueue.failed add column action text, add column carried_abort json, add column source integer, add column sequence bigint;
 alter table phxqueue.sources add column queue_id text, add column incarnation text,
   add column lost_through bigint not null default 0, add column last_abort bigint not null default 0,
-  add column is_set_aside boolean not null default false;
+  add column partly_through bigint not null default 0, add column is_set_aside boolean not null default false;
 
 create table phxqueue.verdicts (
   queue text not null,

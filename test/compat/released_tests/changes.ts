@@ -29,6 +29,12 @@ export const PATCHES: readonly Patch[] = [
     outdated: '(holder, renewed_at) values (%s, now())',
     replacement: '(holder, renewed_at, version) values (%s, now(), 5)',
   },
+  {
+    file: 'test/system/postgres/claim_cases.ts',
+    private_name: 'The relay passes the version of its schema to the SQL function hold_lease.',
+    outdated: 'hold_lease(relay_id uuid) returns',
+    replacement: 'hold_lease(relay_id uuid, schema_version integer) returns',
+  },
 ];
 
 /**

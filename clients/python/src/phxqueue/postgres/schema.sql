@@ -755,7 +755,7 @@ alter table phxqueue.sent add column action text, add column carried_abort json;
 alter table phxqueue.failed add column action text, add column carried_abort json, add column source integer, add column sequence bigint;
 alter table phxqueue.sources add column queue_id text, add column incarnation text,
   add column lost_through bigint not null default 0, add column last_abort bigint not null default 0,
-  add column is_set_aside boolean not null default false;
+  add column partly_through bigint not null default 0, add column is_set_aside boolean not null default false;
 
 create table phxqueue.verdicts (
   queue text not null,
@@ -1081,7 +1081,7 @@ begin
   end loop;
 end $$;
 
--- Lists the numbered sends of a range that an unsent abort names. With has_verdicts, an abort by dedup id passes over a
+-- Lists the numbered sends of a range that an unsent abort names. With has_verdicts, an abort by dedup id skips a
 -- resent row if a later one of that id was stored too.
 create function phxqueue.find_aborts(s phxqueue.sources, first_row bigint, last_row bigint, has_verdicts boolean)
 returns table (row_sequence bigint, abort_id bigint, options json) language plpgsql stable set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
@@ -1428,6 +1428,12 @@ begin
   set local synchronous_commit = off;
   select * into s from phxqueue.sources where number = source_number and sent_through = previous and not is_set_aside;
   if not found then return '[]'; end if;
+  if first_row <= s.partly_through then
+    -- Some partitions have stored their parts of an earlier request, and now repeat those ids.
+    select array_agg(u.outbox_id), array_agg(u.message_id) into outbox_ids, message_ids from (
+      select * from unnest(outbox_ids, message_ids) except select * from phxqueue.message_ids_of(s.queue, outbox_ids)
+    ) u(outbox_id, message_id);
+  end if;
   if outbox_ids <> '{}' then
     insert into phxqueue.message_ids (queue, outbox_ids, message_ids) values (s.queue, outbox_ids, message_ids);
   end if;
@@ -1473,7 +1479,11 @@ begin
     insert into phxqueue.verdicts (queue, source, first_sequence, verdicts, targets)
     values (s.queue, s.id, first_row, new_verdicts, case when array_remove(new_targets, null) <> '{}' then new_targets end);
   end if;
-  if is_complete then perform phxqueue.confirm(s.number, previous, last_row); end if;
+  if is_complete then
+    perform phxqueue.confirm(s.number, previous, last_row);
+  elsif last_row > s.partly_through then
+    update phxqueue.sources set partly_through = last_row where number = s.number;
+  end if;
   return coalesce(problems, '[]');
 end $$;
 
