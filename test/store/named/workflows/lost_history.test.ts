@@ -194,6 +194,17 @@ test('other dead letters move to the dead_letter_queue, and pass those with hist
   like(t, await counts(), [{ dead: 0, ready: 3 }]);
 });
 
+test('a later send does not replace a message that is such a dead letter in one group', async (t) => {
+  const { send, client, run, restore, abort, statuses } = await startOrders(t);
+  await run(client.catalog.putGroup('orders', 'mail', {}));
+  const debounced = { dedup_id: 'cart-7', dedup_mode: 'replace' } as const;
+  const id = await send(debounced);
+  await restore();
+  await abort(id, { group: 'default' });
+  await send(debounced);
+  like(t, await statuses(id), [LOST, { state: 'ready' }]);
+});
+
 test('a search of the dead letters by their error finds history_lost', async (t) => {
   const { send, next, restore, abort, client, run, counts } = await startOrders(t);
   const id = await send();

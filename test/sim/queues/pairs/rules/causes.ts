@@ -116,7 +116,7 @@ export function checkCauses(change: Change, observer: Observer): void {
     if (command.move.step === 'activate' && was.partition.queue_id !== partition.queue_id) observer.meet('move', was);
   }
   for (const [name, is] of after) {
-    if (returns(change, is)) observer.facts.add('leased', messageOf(is));
+    if (returns(change, is) || is.is_lost) observer.facts.add('leased', messageOf(is));
     if (before.has(name) || command.install || command.returns) continue;
     const is_new = stored.has(is.id) && !command.send?.returned;
     if (is_new) observer.check(is.is_open || is.status?.outcome === 'replaced', 'every group gets a new message', is);

@@ -83,6 +83,8 @@ export function addLostLetter(partition: Partition, group: LaneGroup, ref: Messa
   const control = partition.useControl().of(group);
   for (const earlier of group.dead.withId(ref.id)) group.removeDeadLetter(earlier, false, wall_ms);
   group.dead.append(withKind(movedRef(ref, partition.newPosition(), wall_ms, attempts), ref.kind_hash));
+  // Like any dead letter, it must not be replaced by a later send.
+  partition.useControl().unique.leased(ref.id);
   control.lost_letters ??= new LostLetters();
   control.lost_letters.ids.add(ref.id);
   group.ledger.outcomes.discarded -= 1;
