@@ -51,19 +51,19 @@ export function finishRows(
   const { sequences, verdicts } = partition.durable_sources;
   const highest = (source && sequences.get(source.id)) ?? 0;
   const outcomes = new Map<number, RowOutcome>();
-  /** The messages that this send's rows have become. Any other original may belong to another sender. */
-  const own_ids = new Set<number>();
+  /** Any earlier message may belong to another sender, so only an abort's own row reaches it, after a check of the right. */
+  const new_ids = new Set<number>();
   const result = messages.map((message, index) => {
     const { sequence, row } = message;
     const id = ids[index] ?? 0;
     if (source && sequence <= highest) return verdicts.find(source.id, sequence)?.verdict ?? Verdict.none;
     const is_own = !duplicates[index] || (id !== 0 && originalOfResent(partition, message) === id);
-    if (is_own) own_ids.add(id);
+    if (!duplicates[index]) new_ids.add(id);
     const verdict = row?.verdict || (is_own ? verdictOfStored(message, replacing.has(id)) : Verdict.duplicate);
     outcomes.set(sequence, { verdict, message_id: id });
     const abort = row?.abort;
     const has_group = abort?.group_id === 0 || partition.groups.has(abort?.group_id ?? 0);
-    if (abort?.command && has_group && own_ids.has(id))
+    if (abort?.command && has_group && new_ids.has(id))
       applyAbort(partition, abort.group_id, { ...abort.command, id }, now);
     return verdict;
   });
