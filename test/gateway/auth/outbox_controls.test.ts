@@ -73,6 +73,19 @@ test('a key with only the right send sends, signals and aborts the rows of its o
   t.truthy(listing.queue_id && listing.incarnation);
 });
 
+test('aborts are audited if their key has the right control, because they may then reach any message', async (t) => {
+  const { control, newKey, lines } = await startRelay(t);
+  const operator = await newKey({ send: 'orders', control: 'orders' });
+  lines.splice(0);
+  const abort = { dedup_id: 'x', abort: {} };
+  await control(1, [abort]);
+  await control(2, [{ dedup_id: 'x', signal: { name: 'paid', value: '1' } }], operator.secret);
+  await control(3, [abort, abort], operator.secret);
+  const audited = lines.filter((line) => line.includes('action=sendControls'));
+  t.is(audited.length, 1);
+  t.regex(audited.join(), new RegExp(`outcome=ok key_id=${operator.id} .* queue=orders id=outbox-1 subject=3-4$`));
+});
+
 test('an invalid row is refused with its place in the request, and uses no number', async (t) => {
   const { send, control, call, secret } = await startRelay(t, {});
   const valid = { dedup_id: 'x', abort: {} };

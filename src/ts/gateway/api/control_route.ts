@@ -76,8 +76,12 @@ export const CONTROL_ROUTE: Route = route({
     const { outbox, first_sequence, previous_sequence } = body;
     const controls = body.controls.map((json, at) => toControl(json, `controls[${at}]`));
     const source = { id, outbox, first_sequence, previous_sequence };
+    const may_control = caller.may('control', queue);
+    // Only the stores know whether an abort reaches beyond the caller's own outbox.
+    if (may_control && controls.some(({ abort }) => abort !== undefined))
+      caller.audit(`${first_sequence}-${first_sequence + controls.length - 1}`);
     const options: ControlOptions = {
-      may_control: caller.may('control', queue),
+      may_control,
       // A late request must not reach a new queue of the same name.
       checkQueue: (entry) => exchange.checkQueue(entry),
       caller: exchange,

@@ -12,7 +12,12 @@ import { NO_FIELDS, parseQuery, type SchemaCompiler, validate, validateLoosely }
 const REQUEST_BYTES_MAX = 256 * 1024;
 
 const RAW_BODY = { value: Object.freeze({}), count: 0 };
-const UNAUTHENTICATED: Caller = { address: undefined, may: () => false, checkKey: () => undefined };
+const UNAUTHENTICATED: Caller = {
+  address: undefined,
+  may: () => false,
+  checkKey: () => undefined,
+  audit: () => undefined,
+};
 
 /** Returns the caller of a request. Throws or rejects if the gateway has no room, or the caller lacks the right. */
 export function admit(

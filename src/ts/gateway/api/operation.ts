@@ -27,6 +27,8 @@ export interface Caller {
   may(right: Right, queue?: string, group?: string): boolean;
   /** Throws unless the caller's key is still valid. */
   checkKey(): void;
+  /** Gives the request an audit line with this `subject`, although the right of its route needs none. */
+  audit(subject: string): void;
 }
 
 /** One call of an operation. */

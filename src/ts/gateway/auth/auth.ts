@@ -141,14 +141,15 @@ export class Auth implements Guard {
     this.#running.set(exchange, caller);
     try {
       const result = await work();
-      if (is_audited) this.#audit.acted(caller, null);
+      if (is_audited || caller.wants_audit) this.#audit.acted(caller, null);
       return result;
     } catch (caught) {
       // A wait that a revocation has interrupted must not blame the server.
       const is_interrupted = caught instanceof PhxError && caught.code === 'ABORTED';
       const error = (is_interrupted ? this.#refusalOf(caller) : null) ?? caught;
       const problem = problemOf(error);
-      if (!this.#audit.refused(caller, problem) && is_audited) this.#audit.acted(caller, problem);
+      if (!this.#audit.refused(caller, problem) && (is_audited || caller.wants_audit))
+        this.#audit.acted(caller, problem);
       throw error;
     } finally {
       this.#running.delete(exchange);

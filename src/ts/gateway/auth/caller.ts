@@ -26,8 +26,10 @@ export class KeyCaller implements Caller {
   is_monitoring = false;
   /** Set if the caller's key could not be checked, but was allowed to monitor when it last could. */
   was_monitor = false;
-  /** The key that the request creates or revokes, or the node that it adds, for its audit line. */
+  /** What the request acts on, if its path does not say so, for its audit line. */
   subject: string | undefined;
+  /** Set once the operation has asked for an audit line. */
+  wants_audit = false;
   readonly #keys: ClusterKeys;
 
   constructor(keys: ClusterKeys, request: RequestHead, action: string, params: object) {
@@ -53,6 +55,11 @@ export class KeyCaller implements Caller {
 
   checkKey(): void {
     this.#keys.check(this.key);
+  }
+
+  audit(subject: string): void {
+    this.subject = subject;
+    this.wants_audit = true;
   }
 
   /** Whether the caller has a right on at least one pattern. */
