@@ -71,20 +71,18 @@ function derivedId({ queue }: Partition, from: Provenance, message: QueueMessage
   const is_relayed = source.startsWith(OUTBOX_SOURCE_PREFIX);
   // The sources of applications may use their numbers again, and any sender may have copied the header.
   if (!is_relayed && !source.startsWith(INBOX_SOURCE_PREFIX)) return '';
-  const outbox_id = is_relayed ? outboxIdOf(message) : undefined;
+  const outbox_id = is_relayed ? outboxIdOf(message) : '';
   const content = contentOf(message);
-  return outbox_id === undefined
-    ? sourceRowId(queue, source, sequence, content)
-    : outboxRowId(queue, outbox_id, content);
+  return outbox_id === '' ? sourceRowId(queue, source, sequence, content) : outboxRowId(queue, outbox_id, content);
 }
 
 /** What the children, follow-ups and dead-letter copies of a stored message derive their identities from. */
 export function rootOf({ queue, index }: Partition, id: number, record: QueueMessage, renewal: number): Root {
-  const { has_stable_key, work_id, parent, origin, is_outbox_copy } = record;
+  const { has_stable_key, work_id, parent, origin } = record;
   // One row can become several dead letters or copies, and each is work of its own.
-  const may_be_plain_row = !has_stable_key && !parent?.stable_id && origin === undefined && !is_outbox_copy;
-  const outbox_id = may_be_plain_row ? outboxIdOf(record) : undefined;
-  if (outbox_id !== undefined) return renewed(plainOutboxRoot(queue.name, outbox_id, record), renewal);
+  const may_be_plain_row = !has_stable_key && !parent?.stable_id && origin === undefined;
+  const outbox_id = may_be_plain_row ? outboxIdOf(record) : '';
+  if (outbox_id !== '') return renewed(plainOutboxRoot(queue.name, outbox_id, record), renewal);
   return stableRoot({ id: formatMessageId(queue, { index, id }), has_stable_key, work_id, parent }, renewal);
 }
 
@@ -112,7 +110,10 @@ export function needsFollowUpIds({ settings }: Partition, sends: readonly Forwar
   return sends.length > 0 && (settings.stable_keys || sends.some(({ has_stable_keys }) => has_stable_keys));
 }
 
-/** Returns the checked follow-ups of each message, with their identities. Rejects with QueueError. */
+/**
+ * Returns the checked follow-ups of each message, with their identities and their sender's `may_have_run`.
+ * Rejects with QueueError.
+ */
 export async function withFollowUpIds(
   reader: RecordReader,
   partition: Partition,
@@ -152,6 +153,7 @@ export async function withFollowUpIds(
         const place = { cause, continuations: states.get(id)?.continuations ?? 0, index };
         message.work_id = followUpId(to, { root, group: group.entry.name }, place, contentOf(message));
       }
+      message.may_have_run = partition.mayHaveRun(id);
       return { ...send, has_stable_keys: false, record: encode('QueueMessage', message) };
     }),
   );
@@ -163,9 +165,10 @@ export function contentOf(message: QueueMessage): Content {
   return { body, key, tenant, kind: headerOf(message, KIND_HEADER) };
 }
 
-function outboxIdOf(message: QueueMessage): string | undefined {
-  const text = headerOf(message, OUTBOX_ID_HEADER);
-  return OUTBOX_ID.test(text) ? text : undefined;
+/** The outbox id of a message that a relay has sent, or '' if it has no valid one. */
+export function outboxIdOf(message: QueueMessage): string {
+  const text = message.is_outbox_copy ? '' : headerOf(message, OUTBOX_ID_HEADER);
+  return OUTBOX_ID.test(text) ? text : '';
 }
 
 function headerOf({ headers }: QueueMessage, wanted: string): string {

@@ -99,7 +99,8 @@ export function deadLetterBacklog(tools: BacklogTools, holder: Partition, group_
         const index = (tenant || key) === '' ? id % target.partitions.length : partitionOfKey(target, tenant || key);
         const send = sends.get(index) ?? { source, messages: [], sequences: [] };
         sends.set(index, send);
-        send.messages.push({ work_id: workIdOfCopy(partition, name, stored, death), ...forwardedCopy(stored, origin) });
+        const work_id = workIdOfCopy(partition, name, stored, death);
+        send.messages.push({ work_id, may_have_run: partition.mayHaveRun(id), ...forwardedCopy(stored, origin) });
         send.sequences.push(position);
       }
       return { sends: Array.from(sends, ([index, request]) => ({ queue: target, index, request })), removeThrough };

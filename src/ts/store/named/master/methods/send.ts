@@ -98,8 +98,13 @@ export class Sending {
       const sequence = sequences[index] ?? 0;
       if (message.parent !== undefined) checkChild(this.#context, partition, message.parent, waiting_source);
       const identity = identityOfSent(partition, request, message, sequence);
-      if (source === '') return prepareNew(partition, message, sequence, wall_ms, marks_outbox_copy, identity);
-      return prepare(partition, { ...identity, ...forwardedCopy(message, message.origin, wall_ms) }, sequence);
+      const prepared =
+        source === ''
+          ? prepareNew(partition, message, sequence, wall_ms, marks_outbox_copy, identity)
+          : prepare(partition, { ...identity, ...forwardedCopy(message, message.origin, wall_ms) }, sequence);
+      prepared.may_have_run =
+        message.may_have_run && partition.settings.stable_keys && message.deliver_at_ms <= wall_ms;
+      return prepared;
     });
   }
 

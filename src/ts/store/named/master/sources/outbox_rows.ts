@@ -2,7 +2,7 @@
  * This folder holds what a master does with the rows of an outbox (docs/internals/forwarding.md#rows-of-an-outbox). This
  * file prepares their sends.
  */
-import { OUTBOX_ID, OUTBOX_ID_HEADER, OUTBOX_SOURCE_PREFIX } from '../../../../common/queue_api/message_fields.js';
+import { OUTBOX_ID, OUTBOX_SOURCE_PREFIX } from '../../../../common/queue_api/message_fields.js';
 import { cutText } from '../../../../common/text/error_text.js';
 import type {
   AbortCommand,
@@ -20,7 +20,7 @@ import { hadNoEffect, isStable, Verdict } from '../../../../protocol/queues/verd
 import type { QueueContext } from '../../context.js';
 import type { StoredSend } from '../../replicated/leases/append.js';
 import type { Partition } from '../../replicated/leases/partition.js';
-import { getsStableKey } from '../identities.js';
+import { getsStableKey, outboxIdOf } from '../identities.js';
 import { hashOf } from '../workflows/names.js';
 
 /** The `outbox_id` of a message that has none. */
@@ -100,13 +100,6 @@ export function withOriginals(
     return bytes === undefined ? '' : outboxIdText(bytes);
   });
   return { ids, duplicates: response.duplicates, rows: { verdicts, originals } };
-}
-
-/** The outbox id of a message that a relay has sent, or '' if it has no valid one. */
-export function outboxIdOf({ headers, is_outbox_copy }: QueueMessage): string {
-  const value = is_outbox_copy ? undefined : headers.find(({ name }) => name === OUTBOX_ID_HEADER)?.value;
-  const text = value === undefined ? '' : Buffer.from(value.buffer, value.byteOffset, value.length).toString('latin1');
-  return OUTBOX_ID.test(text) ? text : '';
 }
 
 /** The `outbox_id` of a message in a send command. It is empty unless the partition finds its messages by that id. */

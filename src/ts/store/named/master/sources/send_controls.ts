@@ -23,9 +23,10 @@ import type { Partition } from '../../replicated/leases/partition.js';
 import { statusesOf } from '../../replicated/leases/status.js';
 import { REMEMBERED_NUMBERS } from '../../replicated/sources/recent_verdicts.js';
 import { endsWait } from '../../replicated/workflows/signals.js';
+import { outboxIdOf } from '../identities.js';
 import { findByDedupId } from '../results/status_methods.js';
 import { hashOf, signalIdHash } from '../workflows/names.js';
-import { checkOutbox, commandOfAbort, outboxIdBytes, outboxIdOf } from './outbox_rows.js';
+import { checkOutbox, commandOfAbort, outboxIdBytes } from './outbox_rows.js';
 import { checkDurableSource } from './source_check.js';
 
 /** The outbox that has sent a message, according to its record. */

@@ -271,6 +271,7 @@ async function withParent(
       ? childStableId(step, send.queue, kind === StepKind.spawn ? spawned : undefined)
       : '';
     child.parent = { ...parent, stable_id };
+    child.may_have_run = partition.mayHaveRun(ref.id);
     return { ...send, record: encode('QueueMessage', child) };
   });
   return { sends: children, is_recursive: sends.every(({ queue_uid }) => ancestor_queues.includes(queue_uid)) };
