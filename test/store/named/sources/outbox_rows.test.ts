@@ -138,7 +138,7 @@ test('a row with a stable key waits until its queue has stable_keys', async (t) 
 });
 
 test('a row that a recovery has stored without its number is not stored twice', async (t) => {
-  const { sendRows, client, run, ready } = await startOutbox(t);
+  const { sendRows, client, run, ready, abort } = await startOutbox(t);
   const first = await sendRows([{ name: 'a' }, { name: 'b' }]);
   await run(client.sources.delete('orders', SOURCE));
   const again = [
@@ -150,6 +150,16 @@ test('a row that a recovery has stored without its number is not stored twice', 
     await sendRows(again, 1),
     first.map(({ id }) => ({ id, verdict: 'stored_stable' })),
   );
+  t.is(await abort('b'), 'aborted_unstarted');
+  t.deepEqual(await ready(), ['a']);
+});
+
+test("a row with the outbox id of another outbox's message does not abort that message", async (t) => {
+  const { sendRows, relay, ready, abort } = await startOutbox(t);
+  await sendRows([{ name: 'a' }]);
+  relay.outbox = 'another';
+  await sendRows([{ name: 'a', row: { may_have_run: true, abort: {} } }]);
+  t.is(await abort('a'), 'forbidden');
   t.deepEqual(await ready(), ['a']);
 });
 
@@ -214,6 +224,20 @@ test('a row that is sent again with its abort is history_lost, unless it is know
   for (const { id } of results) statuses.push((await run(client.status.find('orders', id))).groups[0]);
   const lost = { state: 'dead', reason: HISTORY_LOST };
   like(t, statuses, [{ state: 'settled', details: { outcome: 'aborted' } }, lost, lost]);
+});
+
+test('without stable_keys, a pending row that is sent again ends as aborted, like any other', async (t) => {
+  const { sendRows, control, details } = await startOutbox(t, { stable_keys: false });
+  const [sent] = await sendRows([{ name: 'a', ...PENDING, row: resent('stored') }]);
+  await control([{ dedup_id: PENDING.dedup_id, abort: {} }]);
+  t.is((await details(sent?.id ?? ''))?.outcome, 'aborted');
+});
+
+test('a row that never began leaves no mark behind in a queue without history', async (t) => {
+  const { sendRows, store, clock } = await startOutbox(t, { history_ms: 0 });
+  await sendRows([{ name: 'a', row: resent('stored_stable', { abort: { verdict: Verdict.aborted_unstarted } }) }]);
+  await clock.advance(HOUR_MS);
+  t.is(store.partition('orders').control?.may_have_run.count, 0);
 });
 
 test('a row that is sent again before it is due cannot have begun', async (t) => {

@@ -1,8 +1,10 @@
 /** After a restore, the abort of a message that the lost cluster may have run makes the dead letter `history_lost`. */
 import test, { type ExecutionContext } from 'ava';
 import { HISTORY_LOST } from '../../../../src/ts/common/text/error_text.js';
+import { renewalOf } from '../../../../src/ts/store/named/replicated/leases/replays/new_keys.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
 import { like } from '../../../support/like.js';
+import { message } from '../fixture.js';
 import { HOUR_MS, startWorkflows } from './fixture.js';
 
 const LOST = {
@@ -29,6 +31,8 @@ async function startOrders(t: ExecutionContext, settings: NewQueueSettings = {})
     marked: () => store.partition('orders').control?.may_have_run.count ?? 0,
   };
 }
+
+type Orders = Awaited<ReturnType<typeof startOrders>>;
 
 test('the abort of a message from the backup makes a dead letter, and says that it has applied', async (t) => {
   const { send, restore, abort, counts, poll } = await startOrders(t);
@@ -137,6 +141,77 @@ for (const history_ms of [0, 24 * HOUR_MS]) {
     }
   });
 }
+
+test('a redrive with new keys leaves the dead letter and its keys as they are, and so does a replay', async (t) => {
+  const { send, restore, abort, client, run, poll, statuses, store } = await startOrders(t);
+  const id = await send();
+  await restore();
+  await abort(id);
+  await run(client.admin.redrive('orders', 'default', { all: true, new_keys: true }));
+  await run(client.admin.replay('orders', 'default', 0, undefined, { new_keys: true }));
+  t.deepEqual(await poll(), []);
+  like(t, await statuses(id), [LOST]);
+  t.is(renewalOf(store.partition('orders').group(1), 1), 0);
+});
+
+test('an earlier copy that comes back from the dead_letter_queue does not turn the dead letter into aborted', async (t) => {
+  const world = await startOrders(t, { dead_letter_queue: 'parts' });
+  const { begin, restore, abort, client, run, clock, statuses, counts } = world;
+  const order = await begin();
+  await order.nack({ dead: true });
+  await clock.advance(5_000);
+  await run(client.admin.replay('orders', 'default', 0));
+  await restore();
+  await abort(order.id);
+  t.is(await run(client.status.returnDeadLetters(await run(client.catalog.getQueue('orders')), ['default'], {})), 1);
+  await clock.advance(5_000);
+  like(t, await statuses(order.id), [LOST]);
+  like(t, await counts(), [{ ready: 0, dead: 1 }]);
+});
+
+const TO_PARTS = [{ queue: 'parts', message: message('part') }];
+/** Each function makes a leased order send one message to "parts". */
+const SENDS: Record<string, (world: Orders, order: Awaited<ReturnType<Orders['next']>>) => Promise<unknown>> = {
+  child: (_world, order) => order.invoke('part'),
+  'follow-up': ({ client, run }, { receipt }) => run(client.leases.ack('orders', [receipt], { sends: [TO_PARTS] })),
+  'follow-up of continueAsNew': (_world, order) => order.continueAsNew({ sends: TO_PARTS }),
+  'dead letter': (_world, order) => order.nack({ dead: true }),
+};
+
+for (const [name, sendPart] of Object.entries(SENDS)) {
+  test(`the ${name} of a message from the backup may have run too, and that of a later message has not`, async (t) => {
+    const world = await startOrders(t, { dead_letter_queue: 'parts' });
+    const { send, restore, next, client, run } = world;
+    await run(client.catalog.updateQueue('parts', { stable_keys: true }));
+    await send();
+    await restore();
+    await send();
+    const orders = [await next(), await next()];
+    const statuses = [];
+    for (const order of orders) {
+      await sendPart(world, order);
+      const part = await next('parts');
+      await part.nack({ delay_ms: HOUR_MS });
+      statuses.push(...(await run(client.status.abort('parts', part.id, {}))).groups);
+    }
+    like(t, statuses, [LOST, ABORTED]);
+  });
+}
+
+test('a parent learns that its child was aborted, also if the child becomes the dead letter', async (t) => {
+  const { send, restore, next, client, run, children } = await startOrders(t);
+  await run(client.catalog.updateQueue('parts', { stable_keys: true }));
+  await send();
+  await restore();
+  const order = await next();
+  await order.invoke('part');
+  await order.suspend({ pending: [{ name: 'part' }] });
+  const part = await next('parts');
+  await part.nack({ delay_ms: HOUR_MS });
+  await run(client.status.abort('parts', part.id, {}));
+  t.is((await next()).id, order.id);
+  t.deepEqual(await children(order.id), ['0 aborted']);
+});
 
 test('the dead letter does not block its key under strict_order', async (t) => {
   const { send, restore, abort, next } = await startOrders(t, { strict_order: true });

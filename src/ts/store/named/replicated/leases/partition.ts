@@ -269,7 +269,7 @@ export class Partition implements MessageSource {
     return id >= this.first_stable_id;
   }
 
-  /** Whether a cluster that has been lost may have delivered a message. Only a queue with `stable_keys` records that. */
+  /** Whether a lost cluster may have delivered a message. Without `stable_keys`, only resent `pending` rows count. */
   mayHaveRun(id: number): boolean {
     return this.control?.may_have_run.has(id) === true;
   }

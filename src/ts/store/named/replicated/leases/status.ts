@@ -2,7 +2,7 @@
 import { type MessageOutcome, ResultNote } from '../../../../protocol/queues/methods.js';
 import { WAITING_FOR, type WaitKind } from '../../../../protocol/queues/workflows.js';
 import type { Times } from './command.js';
-import { isLostLetter } from './control/lost_history.js';
+import { hasLostHistory, isLostLetter } from './control/lost_history.js';
 import { type Delivery, DeliveryState } from './delivery.js';
 import { tenantOf } from './lanes/lane.js';
 import { LaneGroup } from './lanes/lane_group.js';
@@ -149,16 +149,17 @@ function controlDetails(group: LeaseGroup | undefined, { ref, state, outcome }: 
 
 /** The status of a message that an abort or a later send has ended, or a purge before it was due. */
 function endedStatus(
-  { control }: Partition,
+  partition: Partition,
   group: LeaseGroup | undefined,
   id: number,
   { delayed, shared }: MessageCopies,
 ): Progress | undefined {
+  const { control } = partition;
   const ref = delayed ?? shared[0];
   if (control === null || ref === undefined || group?.unsettled.get(id) !== undefined) return undefined;
   const abort = group?.control?.aborts.get(id);
   // Such a message becomes the dead letter `history_lost` when it is due.
-  if (abort !== undefined && delayed !== undefined && control.may_have_run.has(id)) return undefined;
+  if (abort !== undefined && delayed !== undefined && hasLostHistory(partition, id)) return undefined;
   if (abort?.awaits_redrive === 0 || (group === undefined && control.aborted.has(ref.position))) {
     return { state: 'settled', ref: { ...ref, attempts: abort?.attempts ?? 0 }, outcome: 'aborted' };
   }

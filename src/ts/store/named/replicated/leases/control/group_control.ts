@@ -11,7 +11,7 @@ import type { MessageRef, RecordLocation } from '../message_ref.js';
 import type { Details } from '../outcomes.js';
 import type { Partition } from '../partition.js';
 import { LOCATION, locationOf, NO_RECORD, RowTable } from '../row_table.js';
-import { addLostLetter, isLostLetter, type LostLetters } from './lost_history.js';
+import { addLostLetter, hasLostHistory, type LostLetters } from './lost_history.js';
 
 /**
  * The key is the message's id, and the record is the reason. No handler can catch an abort that `is_forced`. One that
@@ -204,8 +204,8 @@ export class GroupControl {
     if (!this.isAborted(id)) return;
     const group = this.#group;
     const delivery = group.unsettled.get(id);
-    const may_have_run = this.#partition.mayHaveRun(id);
-    if (delivery !== undefined) group.endLease(delivery, may_have_run ? LOST : ABORTED);
+    const is_lost = hasLostHistory(this.#partition, id);
+    if (delivery !== undefined) group.endLease(delivery, is_lost ? LOST : ABORTED);
     let withdrawn: MessageRef | undefined;
     for (const ref of this.#partition.messages.withId(id)) {
       this.#skip(ref);
@@ -213,7 +213,7 @@ export class GroupControl {
       group.withdrawFrom(ref);
       withdrawn = ref;
     }
-    if (may_have_run && withdrawn !== undefined) this.#endAsLostLetter(withdrawn);
+    if (is_lost && withdrawn !== undefined) this.#endAsLostLetter(withdrawn);
     if (this.#aborted_delays !== null) {
       if (this.#isCounted(this.#partition.delayed.table.firstWithId(id))) this.#aborted_delays.add(id);
       else this.#aborted_delays.delete(id);
@@ -283,7 +283,7 @@ export class GroupControl {
   /** The abort stays with the dead letter, so a redrive runs nothing. */
   #endAsLostLetter(ref: MessageRef): void {
     const abort = this.aborts.get(ref.id);
-    if (abort === undefined || isLostLetter(this.#group, ref.id)) return;
+    if (abort === undefined) return;
     this.aborts.put({ ...abort, awaits_redrive: 1 });
     addLostLetter(this.#partition, this.#group, ref, abort.attempts);
   }

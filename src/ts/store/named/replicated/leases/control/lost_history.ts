@@ -34,6 +34,11 @@ export class LostLetters {
   }
 }
 
+/** Whether an abort ends a message as `history_lost`. Without `stable_keys`, a mark serves only the deduplication. */
+export function hasLostHistory(partition: Partition, id: number): boolean {
+  return partition.settings.stable_keys && partition.mayHaveRun(id);
+}
+
 /** Whether a group's dead letter of a message is one with `history_lost`. */
 export function isLostLetter(group: LeaseGroup | undefined, id: number): boolean {
   return group?.control?.lost_letters?.ids.has(id) === true;
