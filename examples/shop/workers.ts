@@ -5,8 +5,9 @@ import { inbox, outbox } from 'phxqueue/postgres';
 import { client, ledger, type Order, orders, pool, reports, shipments, transaction } from './shop.js';
 
 const CARD_LIMIT_CENTS = 100_000;
-const sendEmail = (to: string, text: string): void => console.log(`e-mail to ${to}: ${text}`);
-const postToBank = (idempotency_key: string, entry: string): void => console.log(`bank: ${entry} (${idempotency_key})`);
+// These stand for providers, which act once for each idempotency key.
+const sendEmail = (to: string, text: string, key: string): void => console.log(`e-mail to ${to}: ${text} (${key})`);
+const postToBank = (entry: string, key: string): void => console.log(`bank: ${entry} (${key})`);
 
 // The booking commits once, wherever this program crashes.
 async function charge(message: Message<Order>): Promise<number> {
@@ -27,19 +28,22 @@ async function charge(message: Message<Order>): Promise<number> {
 async function fulfil(message: Message<Order>): Promise<void> {
   const { body: order, step } = message;
   const cents = await step.run('charge', () => charge(message));
-  await step.run('e-mail', () => sendEmail(order.customer, `We have charged ${cents} cents for order ${order.id}.`));
+  const receipt = `We have charged ${cents} cents for order ${order.id}.`;
+  await step.run('e-mail', ({ idempotencyKey }) => sendEmail(order.customer, receipt, idempotencyKey));
   await step.invoke('shipment', shipments, order);
   await pool.query('update orders set shipped_at = coalesce(shipped_at, now()) where id = $1', [order.id]);
 }
 orders.work(fulfil, { concurrency: 10 });
 
-ledger.work(({ id, key, body }) => postToBank(id, `${body.cents} cents for ${key}`), { concurrency: 10 });
+ledger.work(({ idempotencyKey, key, body }) => postToBank(`${body.cents} cents for ${key}`, idempotencyKey), {
+  concurrency: 10,
+});
 
 await reports.schedule('nightly', { cron: '0 3 * * *', timezone: 'Europe/Berlin', body: null });
-reports.work(async () => {
+reports.work(async ({ idempotencyKey }) => {
   const sum = "select coalesce(sum(cents), 0) as cents from bookings where booked_at > now() - interval '1 day'";
   const [{ cents }] = (await pool.query(sum)).rows;
-  sendEmail('accounting', `The shop has booked ${cents} cents in the last day.`);
+  sendEmail('accounting', `The shop has booked ${cents} cents in the last day.`, idempotencyKey);
 });
 
 await Promise.race([once(process, 'SIGINT'), once(process, 'SIGTERM')]);

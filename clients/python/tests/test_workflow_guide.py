@@ -40,7 +40,7 @@ def test_an_aborted_trip_cancels_both_bookings(flow, modules):
     for provider in (airline, hotels):
         provider.book.return_value, provider.cancel.return_value = {"reference": "R", "price": 1}, None
     trips = modules.trips.start(flow.client)
-    sent = trips.send({"city": "Lisbon"})
+    sent = trips.send({"id": "T-1", "city": "Lisbon"})
     until_idle(flow.client)
     trips.abort(sent.id)
     until_idle(flow.client)
@@ -52,11 +52,11 @@ def test_a_trip_that_is_aborted_after_a_lost_reply_cancels_its_flight(flow, modu
     airline, hotels = modules.providers.airline, modules.providers.hotels
     airline.book.side_effect, airline.cancel.return_value, hotels.cancel.return_value = TimeoutError, None, None
     trips = modules.trips.start(flow.client)
-    sent = trips.send({"city": "Lisbon"})
+    sent = trips.send({"id": "T-1", "city": "Lisbon"})
     until_idle(flow.client)
     trips.abort(sent.id)
     until_idle(flow.client)
-    airline.cancel.assert_called_once_with(trip_id=sent.id)
+    airline.cancel.assert_called_once_with(trip_id="T-1")
 
 
 def test_a_failed_trip_that_is_aborted_during_its_clean_up_cancels_both_bookings(flow, modules):
@@ -64,10 +64,23 @@ def test_a_failed_trip_that_is_aborted_during_its_clean_up_cancels_both_bookings
     airline.book.return_value, airline.cancel.return_value = {"reference": "R", "price": 1}, None
     hotels.book.side_effect = NonRetryableError("no room")
     trips = modules.trips.start(flow.client)
-    hotels.cancel.side_effect = lambda trip_id: trips.abort(trip_id)["id"]
-    trips.send({"city": "Lisbon"})
+    hotels.cancel.side_effect = lambda trip_id: trips.abort(dedup_id=trip_id)["id"]
+    trips.send({"id": "T-1", "city": "Lisbon"}, dedup_id="T-1")
     until_idle(flow.client)
     assert (airline.cancel.call_count, hotels.cancel.call_count) == (1, 1)
+
+
+def test_a_failed_trip_is_booked_again_under_new_keys(flow, modules):
+    airline, hotels = modules.providers.airline, modules.providers.hotels
+    airline.book.return_value, airline.cancel.return_value = {"reference": "R", "price": 1}, None
+    hotels.book.side_effect, hotels.cancel.return_value = NonRetryableError("no room"), None
+    trips = modules.trips.start(flow.client)
+    sent = trips.send({"id": "T-1", "city": "Lisbon"})
+    until_idle(flow.client)
+    trips.redrive_dead_letters(ids=[sent.id], from_step="flight", new_keys=True)
+    until_idle(flow.client)
+    for provider in (airline, hotels):
+        assert len({call.kwargs["key"] for call in provider.book.call_args_list}) == 2
 
 
 def test_a_subscription_bills_each_month_until_it_is_cancelled(flow, modules):

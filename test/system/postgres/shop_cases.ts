@@ -25,7 +25,7 @@ export function shopCases(url: string): void {
       const [[port = 0], postgres_url] = [await freePorts(1), await newDatabase()];
       const client = await open(t, url);
       // The status page must not depend on this window.
-      await client.createQueue('orders', { dedupWindowMs: 0, maxAttempts: 30, tenantConcurrency: 2 });
+      await client.createQueue('orders', { dedupWindowMs: 0, maxAttempts: 30, tenantConcurrency: 2, stableKeys: true });
       const lines: string[] = [];
       const programs = startShop({ postgres_url, queue_urls: [url], port, onLine: (_, line) => lines.push(line) });
       t.teardown(async () => {
@@ -55,6 +55,7 @@ export function shopCases(url: string): void {
       await assertEventually(t, () => call('/orders/1003'), 'not paid: NonRetryableError: the card was declined');
       await printed('e-mail to c-42: We have charged 350 cents for order 1001.');
       await printed('bank: 350 cents for c-42');
+      t.regex(lines.join('\n'), /^bank: 350 cents for c-42 \([\da-f]{32}\)$/m);
       t.is((await client.queue('orders').info()).sent, 2);
       await until('the schedule exists', async () => (await client.queue('reports').schedules()).length > 0);
       await client.queue('reports').runSchedule('nightly');
