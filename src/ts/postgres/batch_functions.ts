@@ -225,14 +225,14 @@ begin
       update phxqueue.aborts a set verdict = j.verdict,
         target = case when j.verdict in ('aborted', 'aborted_unstarted') then coalesce(j.target, a.target) end
       from judged j where a.queue = s.queue and a.source = s.id and a.sequence between first_row and last_row
-        and a.sequence = j.sequence and a.verdict is null and j.verdict is not null
+        and a.sequence = j.sequence and a.verdict is null and j.verdict <> 'unknown_target'
     ), taken as (
       delete from phxqueue.sent r using judged j join ${REFUSAL_CODES} using (verdict)
       where r.source = s.number and r.sequence between first_row and last_row and r.sequence = j.sequence
       returning r.*, code, format('the %s of row %s had no effect: %s', r.action, r.id, coalesce(j.detail, j.verdict)) as error
     ), set_aside as (
-      insert into phxqueue.failed (id, queue, message, created_at, action, code, error)
-      select id, queue, message, created_at, action, code, error from taken returning code, error
+      insert into phxqueue.failed (id, queue, message, created_at, action, source, sequence, code, error)
+      select id, queue, message, created_at, action, source, sequence, code, error from taken returning code, error
     )
     select json_agg(problem) into problems from (
       select * from set_aside
@@ -241,6 +241,8 @@ begin
       from judged j join phxqueue.verdicts_of(s, first_row, last_row) v on v.row_sequence = j.sequence
       where v.verdict = 'timely' and j.verdict = 'late'
     ) problem;
+    -- Such a control is judged anew if a restore brings back the queue that has its target.
+    new_verdicts := array_replace(new_verdicts, 'unknown_target', null);
   end if;
   if array_remove(new_verdicts, null) <> '{}' then
     insert into phxqueue.verdicts (queue, source, first_sequence, verdicts, targets)

@@ -136,11 +136,11 @@ $$;
 
 -- Deletes the sources of a queue that have no rows left, and returns their ids. While the queue exists, two stay: the
 -- newest, and the newest that has deleted rows, whose mark reveals a restore of the cluster to before those rows.
--- So does a source whose rows are set aside because their queue was deleted.
+-- All stay while the rows of a deleted queue are set aside, because a restore gives those rows their numbers back.
 create or replace function phxqueue.delete_sources(name text, has_queue boolean) returns setof text language sql ${BY_INDEX} as $$
   delete from phxqueue.sources s
   where queue = name and (select max(sequence) from phxqueue.sent where source = s.number) is null
-    and not (is_set_aside and exists (select from phxqueue.failed where queue = name and code = 'queue_deleted'))
+    and not exists (select from phxqueue.failed where queue = name and code = 'queue_deleted')
     and (not has_queue or exists (
       select from phxqueue.sources later
       where later.queue = name and later.number > s.number and (later.deleted_through > 0 or s.deleted_through = 0)))

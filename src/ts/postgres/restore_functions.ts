@@ -1,6 +1,6 @@
 /** The SQL functions with which the relay follows a restore or a deleted queue. docs/internals/outbox.md explains them. */
 import { BY_INDEX, CHUNK_ROWS_MAX } from './relay_functions.js';
-import { RELAY_TABLES_OF_5 } from './schema.js';
+import { RELAY_TABLES_OF_5, WAKE_CHANNEL } from './schema.js';
 
 /** The SQL that deletes some rows of a side table whose rows in `sent` are gone. `last_row` is the last that one covers. */
 function deleteObsolete(table: string, first_row: string, last_row: string): string {
@@ -54,18 +54,49 @@ begin
   return case when found and not s.is_set_aside then problem end;
 end $$;
 
--- Gives some rows of such a source their numbers back, because a restore has brought back their queue.
-create function phxqueue.take_source_back(s phxqueue.sources) returns void language plpgsql ${BY_INDEX} as $$
-begin
+-- Gives some of a source's rows that are set aside with a code their numbers back, and returns how many.
+create function phxqueue.return_to_source(s phxqueue.sources, failed_code text) returns bigint language sql ${BY_INDEX} as $$
   with taken as (
     delete from phxqueue.failed where ctid = any(array(select ctid from phxqueue.failed
-      where queue = s.queue and code = 'queue_deleted' and source = s.number order by id limit ${CHUNK_ROWS_MAX})) returning *
+      where queue = s.queue and code = failed_code and source = s.number order by id limit ${CHUNK_ROWS_MAX})) returning *
+  ), returned as (
+    insert into phxqueue.sent (source, sequence, id, queue, message, bytes, created_at, action, carried_abort)
+    select source, sequence, id, queue, message, octet_length(message::text), created_at, action, carried_abort from taken
+    returning 1
   )
-  insert into phxqueue.sent (source, sequence, id, queue, message, bytes, created_at, action, carried_abort)
-  select source, sequence, id, queue, message, octet_length(message::text), created_at, action, carried_abort from taken;
-  if not found then
-    update phxqueue.sources set is_set_aside = false, sent_through = lost_through where number = s.number;
-  end if;
+  select count(*) from returned
+$$;
+
+-- Takes back some rows of a source that is set aside, because a restore has brought back their queue. So it does with
+-- the controls whose targets the new queue did not know. The restored queue lacks their source, so they are sent again.
+create function phxqueue.take_source_back(s phxqueue.sources) returns void language plpgsql ${BY_INDEX} as $$
+declare successor phxqueue.sources;
+begin
+  if phxqueue.return_to_source(s, 'queue_deleted') > 0 then return; end if;
+  for successor in select * from phxqueue.sources where queue = s.queue and queue_id <> s.queue_id and not is_set_aside loop
+    if phxqueue.return_to_source(successor, 'message_not_found') > 0 then return; end if;
+  end loop;
+  update phxqueue.sources set is_set_aside = false, sent_through = lost_through where number = s.number;
+end $$;
+
+-- Makes the rows of a deleted queue unsent, for the queue that now has its name, and returns their number. They keep
+-- their sources and numbers, so that they are sent with their first verdicts, as after a restore.
+create function phxqueue.retry_deleted(name text) returns bigint language plpgsql as $$
+declare
+  s phxqueue.sources;
+  returned bigint;
+  total bigint := 0;
+begin
+  for s in select * from phxqueue.sources where queue = name and is_set_aside order by number for update loop
+    loop
+      returned := phxqueue.return_to_source(s, 'queue_deleted');
+      exit when returned = 0;
+      total := total + returned;
+    end loop;
+    update phxqueue.sources set is_set_aside = false, queue_id = null where number = s.number;
+  end loop;
+  perform pg_notify('${WAKE_CHANNEL}', name);
+  return total;
 end $$;
 
 -- Compares the sources of a queue with the cluster's list of them, to tell a deleted queue from a restore. The state in

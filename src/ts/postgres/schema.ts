@@ -260,16 +260,23 @@ from (
 /**
  * Returns rows that are set aside to the outbox. A follow-up returns to its workers instead, because the relay may serve
  * another cluster. With some drivers, `outbox.send` of 0.3.0 stores a message as a JSON string, which is unwrapped here.
+ * The rows of a deleted queue return to their sources, all at once, because a source's numbers must be sent in order.
  */
 export const RETRY_FUNCTION: string = `
 create or replace function phxqueue.retry(queue text, codes text[] default null, rows_max integer default null)
 returns bigint language plpgsql as $$
 declare
-  places tid[] := array(select ctid from phxqueue.failed f
-    where f.queue = retry.queue and (codes is null or code = any(codes)) and message is not null limit rows_max);
+  places tid[];
+  numbered bigint := 0;
   messages bigint;
   follow_ups bigint := 0;
 begin
+  if (codes is null or 'queue_deleted' = any(codes))
+    and exists (select from phxqueue.failed f where f.queue = retry.queue and code = 'queue_deleted')
+    then numbered := phxqueue.retry_deleted(queue);
+  end if;
+  places := array(select ctid from phxqueue.failed f
+    where f.queue = retry.queue and (codes is null or code = any(codes)) and message is not null limit rows_max);
   with taken as (delete from phxqueue.failed f where ctid = any(places) and cluster is null returning f.*)
   insert into phxqueue.outbox (id, queue, message, created_at, action, target)
   select id, taken.queue, case when starts_with(message::text, '"{') and strpos(message::text, '${OUTBOX_ID_HEADER}') > 0
@@ -283,7 +290,7 @@ begin
     select '', from_queue, '', taken.queue, message, now() + interval '14 days', cluster from taken order by created_at;
     get diagnostics follow_ups = row_count;
   end if;
-  return messages + follow_ups;
+  return numbered + messages + follow_ups;
 end $$;
 `;
 

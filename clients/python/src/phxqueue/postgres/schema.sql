@@ -996,11 +996,11 @@ $$;
 
 -- Deletes the sources of a queue that have no rows left, and returns their ids. While the queue exists, two stay: the
 -- newest, and the newest that has deleted rows, whose mark reveals a restore of the cluster to before those rows.
--- So does a source whose rows are set aside because their queue was deleted.
+-- All stay while the rows of a deleted queue are set aside, because a restore gives those rows their numbers back.
 create or replace function phxqueue.delete_sources(name text, has_queue boolean) returns setof text language sql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
   delete from phxqueue.sources s
   where queue = name and (select max(sequence) from phxqueue.sent where source = s.number) is null
-    and not (is_set_aside and exists (select from phxqueue.failed where queue = name and code = 'queue_deleted'))
+    and not exists (select from phxqueue.failed where queue = name and code = 'queue_deleted')
     and (not has_queue or exists (
       select from phxqueue.sources later
       where later.queue = name and later.number > s.number and (later.deleted_through > 0 or s.deleted_through = 0)))
@@ -1010,11 +1010,17 @@ $$;
 create or replace function phxqueue.retry(queue text, codes text[] default null, rows_max integer default null)
 returns bigint language plpgsql as $$
 declare
-  places tid[] := array(select ctid from phxqueue.failed f
-    where f.queue = retry.queue and (codes is null or code = any(codes)) and message is not null limit rows_max);
+  places tid[];
+  numbered bigint := 0;
   messages bigint;
   follow_ups bigint := 0;
 begin
+  if (codes is null or 'queue_deleted' = any(codes))
+    and exists (select from phxqueue.failed f where f.queue = retry.queue and code = 'queue_deleted')
+    then numbered := phxqueue.retry_deleted(queue);
+  end if;
+  places := array(select ctid from phxqueue.failed f
+    where f.queue = retry.queue and (codes is null or code = any(codes)) and message is not null limit rows_max);
   with taken as (delete from phxqueue.failed f where ctid = any(places) and cluster is null returning f.*)
   insert into phxqueue.outbox (id, queue, message, created_at, action, target)
   select id, taken.queue, case when starts_with(message::text, '"{') and strpos(message::text, 'outbox-id') > 0
@@ -1028,7 +1034,7 @@ begin
     select '', from_queue, '', taken.queue, message, now() + interval '14 days', cluster from taken order by created_at;
     get diagnostics follow_ups = row_count;
   end if;
-  return messages + follow_ups;
+  return numbered + messages + follow_ups;
 end $$;
 
 -- Lists the first verdicts of the rows of a range that are sent again after a restore.
@@ -1457,15 +1463,15 @@ begin
       update phxqueue.aborts a set verdict = j.verdict,
         target = case when j.verdict in ('aborted', 'aborted_unstarted') then coalesce(j.target, a.target) end
       from judged j where a.queue = s.queue and a.source = s.id and a.sequence between first_row and last_row
-        and a.sequence = j.sequence and a.verdict is null and j.verdict is not null
+        and a.sequence = j.sequence and a.verdict is null and j.verdict <> 'unknown_target'
     ), taken as (
       delete from phxqueue.sent r using judged j join (values ('unknown_target', 'message_not_found'), ('forbidden', 'abort_forbidden'), ('refused', 'conflict'))
   as refusals(verdict, code) using (verdict)
       where r.source = s.number and r.sequence between first_row and last_row and r.sequence = j.sequence
       returning r.*, code, format('the %s of row %s had no effect: %s', r.action, r.id, coalesce(j.detail, j.verdict)) as error
     ), set_aside as (
-      insert into phxqueue.failed (id, queue, message, created_at, action, code, error)
-      select id, queue, message, created_at, action, code, error from taken returning code, error
+      insert into phxqueue.failed (id, queue, message, created_at, action, source, sequence, code, error)
+      select id, queue, message, created_at, action, source, sequence, code, error from taken returning code, error
     )
     select json_agg(problem) into problems from (
       select * from set_aside
@@ -1474,6 +1480,8 @@ begin
       from judged j join phxqueue.verdicts_of(s, first_row, last_row) v on v.row_sequence = j.sequence
       where v.verdict = 'timely' and j.verdict = 'late'
     ) problem;
+    -- Such a control is judged anew if a restore brings back the queue that has its target.
+    new_verdicts := array_replace(new_verdicts, 'unknown_target', null);
   end if;
   if array_remove(new_verdicts, null) <> '{}' then
     insert into phxqueue.verdicts (queue, source, first_sequence, verdicts, targets)
@@ -1522,18 +1530,49 @@ begin
   return case when found and not s.is_set_aside then problem end;
 end $$;
 
--- Gives some rows of such a source their numbers back, because a restore has brought back their queue.
-create function phxqueue.take_source_back(s phxqueue.sources) returns void language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
-begin
+-- Gives some of a source's rows that are set aside with a code their numbers back, and returns how many.
+create function phxqueue.return_to_source(s phxqueue.sources, failed_code text) returns bigint language sql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
   with taken as (
     delete from phxqueue.failed where ctid = any(array(select ctid from phxqueue.failed
-      where queue = s.queue and code = 'queue_deleted' and source = s.number order by id limit 5000)) returning *
+      where queue = s.queue and code = failed_code and source = s.number order by id limit 5000)) returning *
+  ), returned as (
+    insert into phxqueue.sent (source, sequence, id, queue, message, bytes, created_at, action, carried_abort)
+    select source, sequence, id, queue, message, octet_length(message::text), created_at, action, carried_abort from taken
+    returning 1
   )
-  insert into phxqueue.sent (source, sequence, id, queue, message, bytes, created_at, action, carried_abort)
-  select source, sequence, id, queue, message, octet_length(message::text), created_at, action, carried_abort from taken;
-  if not found then
-    update phxqueue.sources set is_set_aside = false, sent_through = lost_through where number = s.number;
-  end if;
+  select count(*) from returned
+$$;
+
+-- Takes back some rows of a source that is set aside, because a restore has brought back their queue. So it does with
+-- the controls whose targets the new queue did not know. The restored queue lacks their source, so they are sent again.
+create function phxqueue.take_source_back(s phxqueue.sources) returns void language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+declare successor phxqueue.sources;
+begin
+  if phxqueue.return_to_source(s, 'queue_deleted') > 0 then return; end if;
+  for successor in select * from phxqueue.sources where queue = s.queue and queue_id <> s.queue_id and not is_set_aside loop
+    if phxqueue.return_to_source(successor, 'message_not_found') > 0 then return; end if;
+  end loop;
+  update phxqueue.sources set is_set_aside = false, sent_through = lost_through where number = s.number;
+end $$;
+
+-- Makes the rows of a deleted queue unsent, for the queue that now has its name, and returns their number. They keep
+-- their sources and numbers, so that they are sent with their first verdicts, as after a restore.
+create function phxqueue.retry_deleted(name text) returns bigint language plpgsql as $$
+declare
+  s phxqueue.sources;
+  returned bigint;
+  total bigint := 0;
+begin
+  for s in select * from phxqueue.sources where queue = name and is_set_aside order by number for update loop
+    loop
+      returned := phxqueue.return_to_source(s, 'queue_deleted');
+      exit when returned = 0;
+      total := total + returned;
+    end loop;
+    update phxqueue.sources set is_set_aside = false, queue_id = null where number = s.number;
+  end loop;
+  perform pg_notify('phxqueue_outbox', name);
+  return total;
 end $$;
 
 -- Compares the sources of a queue with the cluster's list of them, to tell a deleted queue from a restore. The state in
@@ -1631,7 +1670,7 @@ create function phxqueue.queues_behind(moment timestamptz) returns setof text la
     where source = s.number and sequence > s.sent_through and created_at <= moment order by sequence limit 1) is not null
 $$;
 
-grant execute on function phxqueue.quote_escapes, phxqueue.decode_escapes, phxqueue.with_fields, phxqueue.names_of, phxqueue.target_of, phxqueue.add_control, phxqueue.abort, phxqueue.signal, phxqueue.hold_lease(uuid, integer), phxqueue.verdicts_of, phxqueue.abort_for, phxqueue.find_aborts, phxqueue.attach_aborts, phxqueue.has_aborted_send, phxqueue.choose_with_controls, phxqueue.choose_without_controls, phxqueue.choose_rows, phxqueue.number_rows, phxqueue.sends_of, phxqueue.message_ids_of, phxqueue.controls_of, phxqueue.next_rows, phxqueue.record_results, phxqueue.set_source_aside, phxqueue.take_source_back, phxqueue.match_sources, phxqueue.delete_verdicts, phxqueue.identify, phxqueue.queues_behind,
+grant execute on function phxqueue.quote_escapes, phxqueue.decode_escapes, phxqueue.with_fields, phxqueue.names_of, phxqueue.target_of, phxqueue.add_control, phxqueue.abort, phxqueue.signal, phxqueue.hold_lease(uuid, integer), phxqueue.verdicts_of, phxqueue.abort_for, phxqueue.find_aborts, phxqueue.attach_aborts, phxqueue.has_aborted_send, phxqueue.choose_with_controls, phxqueue.choose_without_controls, phxqueue.choose_rows, phxqueue.number_rows, phxqueue.sends_of, phxqueue.message_ids_of, phxqueue.controls_of, phxqueue.next_rows, phxqueue.record_results, phxqueue.set_source_aside, phxqueue.return_to_source, phxqueue.take_source_back, phxqueue.retry_deleted, phxqueue.match_sources, phxqueue.delete_verdicts, phxqueue.identify, phxqueue.queues_behind,
   phxqueue.queues_with_rows, phxqueue.fail_unreadable to public;
 
 declare statement text;
@@ -1678,13 +1717,13 @@ declare
 begin
   for object in
     select 'table ' || oid::regclass from pg_class
-    where relnamespace = schema_id and relkind in ('r', 'v', 'S') and relowner <> owner_id and relname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,epoch,confirm,delete_sent,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,inbox_cleaned_at,clean_inbox,claim,identity,verdicts,aborts,aborted_sends,quote_escapes,decode_escapes,with_fields,names_of,target_of,older_relay,add_control,abort,signal,hold_lease,queues_with_rows,waiting_queues,fail_row,fail_queue,fail_unreadable,delete_sources,retry,verdicts_of,abort_for,find_aborts,attach_aborts,has_aborted_send,choose_with_controls,choose_without_controls,choose_rows,number_rows,sends_of,message_ids_of,controls_of,next_rows,next_batch,record_results,rewind,set_source_aside,take_source_back,match_sources,delete_verdicts,identify,queues_behind,version}')
+    where relnamespace = schema_id and relkind in ('r', 'v', 'S') and relowner <> owner_id and relname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,epoch,confirm,delete_sent,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,inbox_cleaned_at,clean_inbox,claim,identity,verdicts,aborts,aborted_sends,quote_escapes,decode_escapes,with_fields,names_of,target_of,older_relay,add_control,abort,signal,hold_lease,queues_with_rows,waiting_queues,fail_row,fail_queue,fail_unreadable,delete_sources,retry,verdicts_of,abort_for,find_aborts,attach_aborts,has_aborted_send,choose_with_controls,choose_without_controls,choose_rows,number_rows,sends_of,message_ids_of,controls_of,next_rows,next_batch,record_results,rewind,set_source_aside,return_to_source,take_source_back,retry_deleted,match_sources,delete_verdicts,identify,queues_behind,version}')
     union all
     select 'function ' || oid::regprocedure from pg_proc
-    where pronamespace = schema_id and proowner <> owner_id and proname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,epoch,confirm,delete_sent,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,inbox_cleaned_at,clean_inbox,claim,identity,verdicts,aborts,aborted_sends,quote_escapes,decode_escapes,with_fields,names_of,target_of,older_relay,add_control,abort,signal,hold_lease,queues_with_rows,waiting_queues,fail_row,fail_queue,fail_unreadable,delete_sources,retry,verdicts_of,abort_for,find_aborts,attach_aborts,has_aborted_send,choose_with_controls,choose_without_controls,choose_rows,number_rows,sends_of,message_ids_of,controls_of,next_rows,next_batch,record_results,rewind,set_source_aside,take_source_back,match_sources,delete_verdicts,identify,queues_behind,version}')
+    where pronamespace = schema_id and proowner <> owner_id and proname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,epoch,confirm,delete_sent,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,inbox_cleaned_at,clean_inbox,claim,identity,verdicts,aborts,aborted_sends,quote_escapes,decode_escapes,with_fields,names_of,target_of,older_relay,add_control,abort,signal,hold_lease,queues_with_rows,waiting_queues,fail_row,fail_queue,fail_unreadable,delete_sources,retry,verdicts_of,abort_for,find_aborts,attach_aborts,has_aborted_send,choose_with_controls,choose_without_controls,choose_rows,number_rows,sends_of,message_ids_of,controls_of,next_rows,next_batch,record_results,rewind,set_source_aside,return_to_source,take_source_back,retry_deleted,match_sources,delete_verdicts,identify,queues_behind,version}')
     union all
     select 'domain ' || oid::regtype from pg_type
-    where typnamespace = schema_id and typtype = 'd' and typowner <> owner_id and typname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,epoch,confirm,delete_sent,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,inbox_cleaned_at,clean_inbox,claim,identity,verdicts,aborts,aborted_sends,quote_escapes,decode_escapes,with_fields,names_of,target_of,older_relay,add_control,abort,signal,hold_lease,queues_with_rows,waiting_queues,fail_row,fail_queue,fail_unreadable,delete_sources,retry,verdicts_of,abort_for,find_aborts,attach_aborts,has_aborted_send,choose_with_controls,choose_without_controls,choose_rows,number_rows,sends_of,message_ids_of,controls_of,next_rows,next_batch,record_results,rewind,set_source_aside,take_source_back,match_sources,delete_verdicts,identify,queues_behind,version}')
+    where typnamespace = schema_id and typtype = 'd' and typowner <> owner_id and typname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,epoch,confirm,delete_sent,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,inbox_cleaned_at,clean_inbox,claim,identity,verdicts,aborts,aborted_sends,quote_escapes,decode_escapes,with_fields,names_of,target_of,older_relay,add_control,abort,signal,hold_lease,queues_with_rows,waiting_queues,fail_row,fail_queue,fail_unreadable,delete_sources,retry,verdicts_of,abort_for,find_aborts,attach_aborts,has_aborted_send,choose_with_controls,choose_without_controls,choose_rows,number_rows,sends_of,message_ids_of,controls_of,next_rows,next_batch,record_results,rewind,set_source_aside,return_to_source,take_source_back,retry_deleted,match_sources,delete_verdicts,identify,queues_behind,version}')
   loop
     exit when not pg_has_role(owner_id, 'usage');
     execute format('alter %s owner to %s', object, owner_id::regrole);
