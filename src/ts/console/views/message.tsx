@@ -1,6 +1,7 @@
 /** One message: its properties, its timeline in each group, and its body. */
 
 import { Fragment, type JSX } from 'preact';
+import { HISTORY_LOST } from '../../common/text/error_text.js';
 import { queuePath, RequestError, request } from '../api.js';
 import type { Message, MessageStatus, Queue } from '../api_types.js';
 import { clusterNow } from '../change_stamp.js';
@@ -214,6 +215,8 @@ function AbortMessage(props: { queue: string; id: string; groups: readonly Messa
     const { groups } = await request<FoundMessage>('POST', queuePath(props.queue, 'messages', props.id, 'abort'), body);
     if (groups.some(({ abort_requested, outcome }) => abort_requested && outcome === undefined))
       return 'Asked the handler to stop.';
+    if (groups.some(({ reason }) => reason === HISTORY_LOST))
+      return 'The message may have run before the restore. Check its effects, then drop the dead letter.';
     if (groups.some(({ abort_requested }) => abort_requested)) return 'Redrive the dead letter to finish the abort.';
     return groups.some(({ outcome }) => outcome === 'aborted') ? 'Aborted the message.' : 'The message had finished.';
   };

@@ -3,6 +3,7 @@
 import type { Command } from 'commander';
 import { UsageError } from '../../../common/options/command_line.js';
 import { BATCH_MESSAGES_MAX } from '../../../common/queue_api/api_limits.js';
+import { HISTORY_LOST } from '../../../common/text/error_text.js';
 import { formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
@@ -143,9 +144,12 @@ async function listDeadLetters(api: Api, queue: string, options: ListOptions): P
       printError(`There are no ${Object.values(filters).some(Boolean) ? 'such ' : ''}dead letters${scope}.`);
     else printTable(...withOptionalColumns(page.messages, header, rows));
     noteBlockedKeys(queue, page);
-    for (const { id, abort_requested } of page.messages)
-      if (abort_requested)
+    for (const { id, abort_requested, reason } of page.messages) {
+      if (reason === HISTORY_LOST)
+        printError(`${id} may have run before the restore. Check its effects, then drop it.`);
+      else if (abort_requested)
         printError(`${id} was aborted before it failed, or with its parent. A redrive only cleans up.`);
+    }
     if (rows.length === 0) noteMissingTenant(options);
     noteNextPage(page);
   });

@@ -1,7 +1,7 @@
 /** `phxqueue message`: shows one message, waits for its outcome, signals it, moves its time or ends it. */
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { UsageError } from '../../../common/options/command_line.js';
-import { withoutStack } from '../../../common/text/error_text.js';
+import { HISTORY_LOST, withoutStack } from '../../../common/text/error_text.js';
 import { describeSignalReply, type SignalReply } from '../../../common/text/step_text.js';
 import { type Api, POLL_MS, pollMsUntil, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
@@ -297,7 +297,10 @@ async function abort(queue: string, id: string | undefined, options: AbortOption
     for (const status of selected) print(`${status.group || 'no group'}: ${describeAbort(status)}`);
   });
   const scope = group === undefined ? '' : ` --group ${group}`;
-  if (selected.some(({ outcome, abort_requested }) => outcome === 'dead_lettered' && abort_requested)) {
+  if (selected.some((each) => each.reason === HISTORY_LOST)) {
+    printWarning('the message may have run before the restore, so it is now the dead letter history_lost');
+    printError(`Check its effects, and then: phxqueue dead-letters drop ${queue} ${message.id}${scope}`);
+  } else if (selected.some(({ outcome, abort_requested }) => outcome === 'dead_lettered' && abort_requested)) {
     printWarning(
       message.abort_applied === false
         ? 'the message is in the dead-letter queue, whose workers can still get it'
