@@ -1,0 +1,120 @@
+/** A customer, who places, cancels and approves orders through the shop's outbox, and remembers what the shop has said. */
+import { assert } from '../../../src/ts/errors.js';
+import type { Random } from '../../support/random.js';
+import { until, untilFound } from '../../support/waiting.js';
+import type { Expectation, Product, Told } from './checker.js';
+import type { Call, Provider, Trouble } from './providers.js';
+import type { Order } from './services/commands.js';
+import { LANGUAGES, type Language } from './services/service.js';
+import type { Shop } from './shop.js';
+
+/** The details of an order. The defaults are a random product in its usual queue, and no approval. */
+export interface OrderOptions {
+  readonly product?: Product;
+  readonly queue?: string;
+  /** Makes the order a parcel that expires unless it is approved within this time. */
+  readonly approval_ms?: number;
+  /** A provider that misbehaves for this order. */
+  readonly trouble?: readonly [Provider, Trouble];
+}
+
+/** An order that a customer has placed. */
+export interface PlacedOrder extends Expectation {
+  told: Told;
+  readonly queue: string;
+  readonly body: Order;
+  readonly outbox_id: string;
+}
+
+/** A customer's orders share a dedup id and a key. The methods concern the latest order. */
+export class Customer {
+  readonly name: string;
+  readonly shop: Shop;
+  readonly random: Random;
+  readonly orders: PlacedOrder[] = [];
+  /** Set by `untilWaiting`: a time at which the order's wait for its approval is over. */
+  wait_end_ms: number | undefined;
+
+  constructor(name: string, shop: Shop, random: Random) {
+    this.name = name;
+    this.shop = shop;
+    this.random = random;
+  }
+
+  get order(): PlacedOrder {
+    const order = this.orders.at(-1);
+    assert(order !== undefined, 'the customer has placed an order');
+    return order;
+  }
+
+  /** Commits an order, which the shop thereby confirms. */
+  async place({ approval_ms, trouble, ...options }: OrderOptions = {}): Promise<void> {
+    const id = `${this.name}/${this.orders.length + 1}`;
+    const products: Product[] = approval_ms === undefined ? ['parcel', 'credit'] : ['parcel'];
+    const { product = this.random.pick(products), queue = `${product}s` } = options;
+    const body: Order = approval_ms === undefined ? { id } : { id, expires_at_ms: Date.now() + approval_ms };
+    const has_bad_tax_id = this.random.chance(0.3);
+    if (has_bad_tax_id) this.shop.providers.disturb('invoice', id, 'refuses');
+    if (trouble !== undefined) this.shop.providers.disturb(trouble[0], id, trouble[1]);
+    const outbox_id = await this.#send(queue, body);
+    this.orders.push({ id, product, told: 'confirmed', has_bad_tax_id, queue, body, outbox_id });
+  }
+
+  /** Commits the same order again, as after a double click. */
+  async repeat(): Promise<void> {
+    await this.#send(this.order.queue, this.order.body);
+  }
+
+  /** Commits an abort. The story knows how far the order has come, and so what the shop tells the customer. */
+  async cancel(told: Told): Promise<void> {
+    await this.#control('cancel', LANGUAGES);
+    this.order.told = told;
+  }
+
+  /** Commits the signal that approves the order. */
+  async approve(told: Told): Promise<void> {
+    await this.#control('approve', ['node', 'python']);
+    this.order.told = told;
+  }
+
+  /** Waits until the relay has sent the customer's rows. */
+  untilRelayed(): Promise<void> {
+    return this.shop.untilRelayed(this.order.queue);
+  }
+
+  /** Waits until a provider has got a request for the order. */
+  untilCalled(provider: Provider): Promise<Call> {
+    const { id } = this.order;
+    return untilFound(`${provider} is called for ${id}`, () => this.shop.providers.firstCall(provider, id));
+  }
+
+  /** Waits until the order waits for its approval, or has expired. */
+  async untilWaiting(): Promise<void> {
+    const { id, queue } = this.order;
+    await this.untilRelayed();
+    await until(`${id} waits for its approval`, async () => {
+      const [status] = (await this.shop.client.queue(queue).get({ dedupId: this.name, key: this.name })).groups;
+      const is_waiting = status?.waitingStep === 'approved';
+      this.wait_end_ms = is_waiting ? status.dueAt?.getTime() : this.shop.providers.firstCall('expiry', id)?.at_ms;
+      return this.wait_end_ms !== undefined;
+    });
+  }
+
+  /** Ends a provider's trouble with the order. */
+  repair(provider: Provider): void {
+    this.shop.providers.repair(provider, this.order.id);
+  }
+
+  async #send(queue: string, order: Order): Promise<string> {
+    const service = this.shop.site.services[this.random.pick(LANGUAGES)];
+    const { outbox_id } = await service.ask({ do: 'send', queue, dedup_id: this.name, order });
+    assert(outbox_id !== undefined, 'a send has an outbox id');
+    return outbox_id;
+  }
+
+  async #control(command: 'cancel' | 'approve', languages: readonly Language[]): Promise<void> {
+    const { queue, outbox_id } = this.order;
+    const target = { queue, dedup_id: this.name, ...(this.random.chance(0.5) && { outbox_id }) };
+    await this.shop.site.services[this.random.pick(languages)].ask({ do: command, ...target });
+  }
+}

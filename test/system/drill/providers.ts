@@ -1,0 +1,101 @@
+/** The outside world: providers that act once for each idempotency key, behind one HTTP server on loopback. */
+import { once } from 'node:events';
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { text } from 'node:stream/consumers';
+import type { Effect, Entry } from './checker.js';
+
+/** The path of a request. `stock` only says whether an order may begin, so it is in no ledger. */
+export type Provider = Exclude<Effect, 'booking' | 'points'> | 'stock';
+
+/** How a provider misbehaves for one order. */
+export type Trouble = keyof typeof TROUBLES;
+
+/** Workers postpone their message after 429, and make it a dead letter after 422. */
+const TROUBLES = {
+  busy: { acts: false, status: 429 },
+  refuses: { acts: false, status: 422 },
+  'acts but reports a failure': { acts: true, status: 422 },
+  'acts but never answers': { acts: true, status: undefined },
+} as const;
+const HEALTHY = { acts: true, status: 204 } as const;
+
+/** A request to a provider. */
+export interface Call {
+  readonly provider: Provider;
+  readonly subject: string;
+  readonly key: string;
+  /** The language of the worker, or `push`. */
+  readonly caller: string;
+  readonly outcome: 'acted' | 'knew the key' | 'did not act';
+  readonly at_ms: number;
+}
+
+/** All providers of one drill. They share one set of keys, so that any two pieces of work with one key lose an effect. */
+export class Providers {
+  readonly calls: Call[] = [];
+  readonly #keys = new Set<string>();
+  readonly #troubles = new Map<string, Trouble>();
+  readonly #server: Server = createServer((request, response) => {
+    // A worker may be killed in the middle of its request.
+    this.#answer(request, response).catch(() => response.destroy());
+  });
+
+  static async start(): Promise<Providers> {
+    const providers = new Providers();
+    await once(providers.#server.listen(0, '127.0.0.1'), 'listening');
+    return providers;
+  }
+
+  get url(): string {
+    return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
+  }
+
+  /** What the providers have done. */
+  get ledger(): Entry[] {
+    return this.calls.flatMap(({ provider, subject, outcome }) =>
+      outcome === 'acted' && provider !== 'stock' ? { effect: provider, subject } : [],
+    );
+  }
+
+  /** Makes a provider misbehave for an order, until `repair` or `repairAll`. */
+  disturb(provider: Provider, subject: string, trouble: Trouble): void {
+    this.#troubles.set(`${provider} ${subject}`, trouble);
+  }
+
+  repair(provider: Provider, subject: string): void {
+    this.#troubles.delete(`${provider} ${subject}`);
+  }
+
+  /** Ends one kind of trouble at all providers. */
+  repairAll(trouble: Trouble): void {
+    for (const [target, each] of this.#troubles) if (each === trouble) this.#troubles.delete(target);
+  }
+
+  /** The first request that a provider has got for an order. */
+  firstCall(provider: Provider, subject: string): Call | undefined {
+    return this.calls.find((call) => call.provider === provider && call.subject === subject);
+  }
+
+  close(): void {
+    this.#server.close().closeAllConnections();
+  }
+
+  async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+    const { id: subject }: { id: string } = JSON.parse(await text(request));
+    const provider = request.url?.slice(1) as Provider;
+    const key = String(request.headers['webhook-id'] ?? request.headers['idempotency-key']);
+    const caller = String(request.headers['caller'] ?? 'push');
+    const trouble = this.#troubles.get(`${provider} ${subject}`);
+    const { acts, status } = trouble === undefined ? HEALTHY : TROUBLES[trouble];
+    const outcome = acts && provider !== 'stock' ? this.#act(key) : 'did not act';
+    this.calls.push({ provider, subject, key, caller, outcome, at_ms: Date.now() });
+    if (status !== undefined) response.writeHead(status).end();
+  }
+
+  #act(key: string): Call['outcome'] {
+    if (this.#keys.has(key)) return 'knew the key';
+    this.#keys.add(key);
+    return 'acted';
+  }
+}

@@ -1,0 +1,45 @@
+/** The shop's queues, and who works on each. */
+import type { CreateQueueOptions } from '../../../src/ts/client.js';
+import type { Role } from './services/commands.js';
+
+/** A queue of the shop. */
+export interface ShopQueue {
+  readonly name: string;
+  /** Without one, the queue has no workers. */
+  readonly role?: Role;
+  readonly settings?: CreateQueueOptions;
+}
+
+/** Only a provider's failure makes a dead letter, and the messages of a killed worker return soon. */
+export const COMMON_SETTINGS: CreateQueueOptions = {
+  stableKeys: true,
+  leaseMs: 3_000,
+  maxAttempts: 0,
+  backoffMinMs: 20,
+  backoffMaxMs: 200,
+  ifExists: 'keep',
+};
+
+/** The dead-letter queues, which must exist before the others. Only a redrive takes the letters out of the second. */
+export const DEAD_LETTER_QUEUES: readonly ShopQueue[] = [
+  { name: 'refused-invoices', role: 'ticket' },
+  { name: 'failed-labels' },
+];
+
+/** The other queues with which the shop opens. */
+export const QUEUES: readonly ShopQueue[] = [
+  { name: 'parcels', role: 'sell', settings: { protected: true, partitions: 2 } },
+  { name: 'credits', role: 'credit' },
+  { name: 'accounts', role: 'accounting' },
+  { name: 'packing', role: 'pack' },
+  { name: 'labels', role: 'label', settings: { deadLetterQueue: 'failed-labels' } },
+  { name: 'shipments' },
+  { name: 'receipts', role: 'receipt' },
+  { name: 'invoices', role: 'invoice', settings: { deadLetterQueue: 'refused-invoices' } },
+  { name: 'payouts', role: 'payout' },
+];
+
+/** The queues that the operator redrives and replays. An invoice that died again would rightly get a second ticket. */
+export const REPAIRABLE_QUEUES: readonly string[] = [...QUEUES.map(({ name }) => name), 'refused-invoices'].filter(
+  (name) => name !== 'invoices',
+);

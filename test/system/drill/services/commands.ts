@@ -1,0 +1,43 @@
+/**
+ * What the drill asks of the shop's programs. Each reads one command as a line of JSON, and answers with a line of JSON:
+ * an object with `error` if the command has failed, and with `outbox_id` after a send.
+ */
+
+/** The body of every message. */
+export interface Order {
+  readonly id: string;
+  /** Set if the order needs an approval: the end of its wait, in milliseconds since the epoch. */
+  readonly expires_at_ms?: number;
+}
+
+/** The message that an abort or a signal is for: by its outbox id if that is given, and otherwise by its dedup id and key. */
+export interface Target {
+  readonly queue: string;
+  readonly outbox_id?: string;
+  readonly dedup_id: string;
+}
+
+/**
+ * What a worker does with an order. Go has no workflows, so it lacks `sell` and `pack`.
+ * - `sell`: charges, books, waits for an approval, has the parcel packed and shipped, and sends the follow-ups.
+ * - `pack`: packs, and waits for a label.
+ * - `credit`: charges, and sends the follow-ups.
+ * - `receipt`: mails a receipt, and adds points in the database through the inbox.
+ * - `payout`: pays for the time of a schedule's run.
+ * - Any other role calls the provider of its name.
+ */
+export type Role = 'sell' | 'pack' | 'credit' | 'receipt' | 'payout' | 'accounting' | 'label' | 'invoice' | 'ticket';
+
+/** Go lacks `approve`, and only Node.js has the relay. A send uses its dedup id as its key too, and the mode `pending`. */
+export type Command =
+  | { readonly do: 'open'; readonly urls: readonly string[]; readonly database: string; readonly providers: string }
+  | { readonly do: 'work'; readonly queue: string; readonly role: Role }
+  | { readonly do: 'send'; readonly queue: string; readonly dedup_id: string; readonly order: Order }
+  | ({ readonly do: 'cancel' | 'approve' } & Target)
+  | { readonly do: 'start_relay' | 'stop_relay' | 'close' };
+
+/** The answer to a command. */
+export interface Answer {
+  readonly error?: string;
+  readonly outbox_id?: string;
+}

@@ -1,0 +1,140 @@
+"""The shop's program in Python. commands.ts describes its input. It ends with its standard input."""
+
+import http.client
+import json
+import os
+import sys
+import threading
+import time
+from collections.abc import Callable
+from typing import Any
+
+import psycopg
+
+import phxqueue
+from phxqueue import postgres
+
+BUSY_MS = 250
+
+
+class Shop:
+    """The connections of one drill, and the commands that use them."""
+
+    def __init__(self, urls: list[str], database: str, providers: str) -> None:
+        self.client = phxqueue.connect(urls)
+        self.providers = providers.removeprefix("http://")
+        self.connection = psycopg.connect(database, autocommit=True)
+        self.connection_lock = threading.Lock()
+
+    def in_transaction(self, work: Callable[[psycopg.Connection], Any]) -> Any:
+        with self.connection_lock, self.connection.transaction():
+            return work(self.connection)
+
+    def work(self, queue: str, role: str) -> None:
+        self.client.queue(queue).work(lambda message: Job(self, message).run(role), concurrency=4)
+
+    def send(self, queue: str, dedup_id: str, order: object) -> dict[str, str]:
+        options = {"dedup_id": dedup_id, "key": dedup_id, "dedup_mode": "pending"}
+        return {"outbox_id": self.in_transaction(lambda tx: postgres.send(tx, queue, order, **options))}
+
+    def cancel(self, queue: str, **target: str) -> None:
+        self.in_transaction(lambda tx: postgres.abort(tx, queue, **selector_of(**target)))
+
+    def approve(self, queue: str, **target: str) -> None:
+        self.in_transaction(lambda tx: postgres.signal(tx, queue, name="approved", value=True, **selector_of(**target)))
+
+    def close(self) -> None:
+        self.client.close(timeout_ms=1_000)
+        self.connection.close()
+
+
+def selector_of(dedup_id: str, outbox_id: str | None = None) -> dict[str, str]:
+    return {"dedup_id": dedup_id, "key": dedup_id} if outbox_id is None else {"outbox_id": outbox_id}
+
+
+class Job:
+    """One delivery of an order, handled as in node_handlers.ts."""
+
+    def __init__(self, shop: Shop, message: phxqueue.Message) -> None:
+        self.shop = shop
+        self.message = message
+        self.order = message.body
+
+    def run(self, role: str) -> None:
+        if role in ("sell", "pack", "credit", "receipt"):
+            getattr(self, role)()
+        else:
+            subject = self.message.headers["scheduled-for"] if role == "payout" else None
+            self.call(role, self.message.idempotency_key, subject)
+
+    def sell(self) -> None:
+        step = self.message.step
+        if not self.call("stock", ""):
+            return
+        self.call_in_step("charge")
+        step.run("book", lambda: self.record("booking", lambda tx: postgres.send(tx, "accounts", self.order)))
+        if "expires_at_ms" in self.order:
+            timeout_ms = max(1, self.order["expires_at_ms"] - int(time.time() * 1000))
+            if not step.wait_for("approved", timeout_ms=timeout_ms):
+                self.call_in_step("expiry")
+                return
+        step.invoke("pack", "packing", self.order, on_dead_child="wait")
+        step.spawn("ship", "shipments", [{"body": self.order}])
+        self.follow_up()
+
+    def pack(self) -> None:
+        self.call_in_step("packing")
+        self.message.step.invoke("label", "labels", self.order, on_dead_child="wait")
+
+    def credit(self) -> None:
+        if self.call("stock", "") and self.call("charge", self.message.idempotency_key):
+            self.follow_up()
+
+    def receipt(self) -> None:
+        if self.call("receipt", self.message.idempotency_key):
+            self.record("points")
+
+    def call(self, provider: str, key: str, subject: str | None = None) -> bool:
+        """Returns False if the provider is busy, and the message is postponed."""
+        connection = http.client.HTTPConnection(self.shop.providers)
+        try:
+            body = json.dumps({"id": subject or self.order["id"]})
+            connection.request("POST", f"/{provider}", body, {"idempotency-key": key, "caller": "python"})
+            status = connection.getresponse().status
+        finally:
+            connection.close()
+        if status == 422:
+            raise phxqueue.NonRetryableError(f"{provider} has failed")
+        if status == 429:
+            self.message.postpone(BUSY_MS)
+        return status != 429
+
+    def call_in_step(self, provider: str) -> None:
+        self.message.step.run(provider, lambda context: self.call(provider, context.idempotency_key))
+
+    def record(self, effect: str, more: Callable[[psycopg.Connection], object] = lambda _: None) -> bool:
+        def write(tx: psycopg.Connection) -> None:
+            tx.execute("insert into effects (effect, subject) values (%s, %s)", [effect, self.order["id"]])
+            more(tx)
+
+        return self.shop.in_transaction(lambda tx: postgres.claim(tx, self.message, work=lambda: write(tx)))
+
+    def follow_up(self) -> None:
+        for queue in ("receipts", "invoices"):
+            self.message.send_on_ack(queue, self.order)
+
+
+shop: Shop | None = None
+for line in sys.stdin:
+    command = json.loads(line)
+    name = command.pop("do")
+    answer = None
+    try:
+        if name == "open":
+            shop = Shop(**command)
+        else:
+            answer = getattr(shop, name)(**command)
+    except Exception as error:
+        answer = {"error": repr(error)}
+    print(json.dumps(answer or {}), flush=True)
+os._exit(0)

@@ -1,0 +1,117 @@
+/** The shop of one drill: its cluster, its programs and its providers. */
+import { ServeCluster } from '../../../harness/serve_cluster.js';
+import { type Client, createClient } from '../../../src/ts/client.js';
+import { outbox } from '../../../src/ts/postgres.js';
+import { until } from '../../support/waiting.js';
+import type { Entry } from './checker.js';
+import { Providers } from './providers.js';
+import { COMMON_SETTINGS, DEAD_LETTER_QUEUES, QUEUES, type ShopQueue } from './queues.js';
+import type { Role } from './services/commands.js';
+import { LANGUAGES, type Language } from './services/service.js';
+import type { Site } from './site.js';
+
+const QUIET = { debug() {}, info() {}, warn() {}, error() {} };
+
+/** The languages that have a handler for a role. */
+export function languagesOf(role: Role): readonly Language[] {
+  return role === 'sell' || role === 'pack' ? ['node', 'python'] : LANGUAGES;
+}
+
+/** A running shop. */
+export class Shop {
+  readonly site: Site;
+  readonly cluster: ServeCluster;
+  readonly providers: Providers;
+  /** The operator's client. */
+  readonly client: Client;
+  /** The queues that the shop has added since it opened. */
+  readonly #added = new Map<string, ShopQueue>();
+
+  private constructor(site: Site, cluster: ServeCluster, providers: Providers) {
+    this.site = site;
+    this.cluster = cluster;
+    this.providers = providers;
+    this.client = createClient(cluster.urls, { logger: QUIET });
+  }
+
+  /** Starts a cluster without queues, beside an empty database. */
+  static async start(site: Site, nodes: number): Promise<Shop> {
+    const [cluster] = await Promise.all([ServeCluster.start({ nodes }), site.reset()]);
+    return new Shop(site, cluster, await Providers.start());
+  }
+
+  /** Declares the queues and the schedule, and starts the programs. */
+  async open(): Promise<void> {
+    await this.#declare(DEAD_LETTER_QUEUES);
+    await this.#declare(QUEUES);
+    const carrier = this.client.queue('shipments').group();
+    await carrier.update({ maxAttempts: 2, backoffMinMs: 20, backoffMaxMs: 20 });
+    await carrier.push({ url: `${this.providers.url}/shipment` });
+    await this.client.queue('payouts').schedule('payout', { cron: '* * * * * *', body: { id: '' }, missed: 'all' });
+    await Promise.all(LANGUAGES.map((language) => this.startProgram(language)));
+  }
+
+  /** Connects a program that is closed or killed, and starts its workers. That of Node.js also has the relay. */
+  async startProgram(language: Language): Promise<void> {
+    const { services, database } = this.site;
+    await services[language].ask({ do: 'open', urls: this.cluster.urls, database, providers: this.providers.url });
+    for (const { name, role } of [...DEAD_LETTER_QUEUES, ...QUEUES, ...this.#added.values()]) {
+      if (role === undefined || !languagesOf(role).includes(language)) continue;
+      await services[language].ask({ do: 'work', queue: name, role });
+    }
+    if (language === 'node') await this.startRelay();
+  }
+
+  /** Creates a further queue for credit, unless it exists, and starts a worker on it. */
+  async addQueue(name: string, language: Language): Promise<void> {
+    this.#added.set(name, { name, role: 'credit' });
+    await this.declareAddedQueues();
+    await this.site.services[language].ask({ do: 'work', queue: name, role: 'credit' });
+  }
+
+  /** Creates those of the added queues that the cluster lacks, as an application does when it starts. */
+  declareAddedQueues(): Promise<void> {
+    return this.#declare([...this.#added.values()]);
+  }
+
+  /** Starts the relay, unless it is running. */
+  async startRelay(): Promise<void> {
+    await this.site.services.node.ask({ do: 'start_relay' });
+  }
+
+  async stopRelay(): Promise<void> {
+    await this.site.services.node.ask({ do: 'stop_relay' });
+  }
+
+  /** Starts the relay if it is stopped, and waits until no row of a queue waits for it. */
+  async untilRelayed(name: string): Promise<void> {
+    await this.startRelay();
+    await until(`the relay has sent the rows of ${name}`, async () =>
+      (await outbox.status(this.site.pool)).every(({ queue, waiting }) => queue !== name || waiting === 0),
+    );
+  }
+
+  /** What the providers and the shop's database have done. */
+  async ledger(): Promise<Entry[]> {
+    const { rows } = await this.site.pool.query<Entry>('select effect, subject from effects');
+    return [...this.providers.ledger, ...rows];
+  }
+
+  /** Closes the programs, whose processes can then serve another shop. */
+  async closePrograms(): Promise<void> {
+    await Promise.all(LANGUAGES.map((language) => this.site.services[language].ask({ do: 'close' })));
+  }
+
+  /** Ends the cluster and the providers. */
+  async close(): Promise<void> {
+    this.providers.close();
+    await this.client.close({ timeoutMs: 0 });
+    await this.cluster.close();
+  }
+
+  async #declare(queues: readonly ShopQueue[]): Promise<void> {
+    await Promise.all(
+      queues.map(({ name, settings }) => this.client.createQueue(name, { ...COMMON_SETTINGS, ...settings })),
+    );
+  }
+}

@@ -1,0 +1,83 @@
+/** Plants bugs in copies of the build, and expects the drill to find each. */
+import { symlinkSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { copyProject, type Mutant } from '../../../support/mutants.js';
+import { Run } from '../../../support/processes.js';
+import { DRILL_TIMEOUT_MS, drillTest } from '../drill_setup.js';
+
+interface DrillMutant extends Mutant {
+  /** Matches a line of the report. */
+  readonly violation: RegExp;
+  /** A seed that has the story which shows the bug. Timing may hide it, so the search continues with the next seeds. */
+  readonly seed: number;
+}
+
+const SEEDS_MAX = 20;
+
+const MUTANTS: readonly DrillMutant[] = [
+  {
+    name: 'a child that is sent again gets new keys',
+    changes: [
+      {
+        file: 'store/named/master/identities.js',
+        from: 'return childId(queue, message.parent.stable_id);',
+        to: "return '';",
+      },
+    ],
+    violation: /^ {2}repeated: .*packing/m,
+    seed: 7,
+  },
+  {
+    name: 'a push has the id of its message as its webhook-id',
+    changes: [{ file: 'gateway/push/webhook_request.js', from: 'has_stable_key || renewal !== 0', to: 'false' }],
+    violation: /^ {2}repeated: shipment$/m,
+    seed: 7,
+  },
+  {
+    name: "a schedule's run has no identity",
+    changes: [
+      {
+        file: 'store/named/master/schedules/run_sender.js',
+        from: 'command.run.due_ms !== 0 && getsStableKey',
+        to: 'false && getsStableKey',
+      },
+    ],
+    violation: /^ {2}repeated: payout$/m,
+    seed: 7,
+  },
+  {
+    name: 'a restore ignores --hold',
+    changes: [{ file: 'restore/rebuild.js', from: 'target.hold === true', to: 'false' }],
+    violation: /^ {2}ran although cancelled/m,
+    seed: 1,
+  },
+  {
+    name: 'the relay repeats an abort or a signal without its first verdict',
+    changes: [
+      {
+        file: 'postgres/batch_functions.js',
+        from: "'verdict', verdict, 'target', target, 'message_id'",
+        to: "'target', target, 'message_id'",
+      },
+    ],
+    violation: /^Order too-late.*\n {2}missing: .*receipt|^ {2}shipped although expired/m,
+    seed: 7,
+  },
+];
+
+for (const mutant of MUTANTS) {
+  drillTest(`the drill catches: ${mutant.name}`, async (t) => {
+    const cwd = copyProject(t, mutant);
+    // The programs in Python and Go are not part of the build.
+    for (const name of ['.venv', 'test']) symlinkSync(resolve(name), join(cwd, name));
+    let report = '';
+    for (let seed = mutant.seed; seed < mutant.seed + SEEDS_MAX && !mutant.violation.test(report); seed += 1) {
+      t.timeout(DRILL_TIMEOUT_MS);
+      const run = new Run(process.execPath, ['dist/test/system/drill/run.js', `--from=${seed}`, '--seeds=1'], { cwd });
+      t.teardown(() => run.child.kill());
+      report = (await run.ended()).stdout;
+      t.log(report.split('\n')[0] || run.stderr);
+    }
+    t.regex(report, mutant.violation);
+  });
+}

@@ -1,0 +1,82 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"phxqueue"
+)
+
+const busyDelay = 250 * time.Millisecond
+
+type order struct {
+	ID string `json:"id"`
+}
+
+type message = phxqueue.Message[order]
+
+// handlerOf returns a handler like those of test/system/drill/services/node_handlers.ts.
+func (s *shop) handlerOf(role string) phxqueue.Handler {
+	return phxqueue.Handle(func(ctx context.Context, m *message) error {
+		switch role {
+		case "credit":
+			return s.credit(ctx, m)
+		case "receipt":
+			return s.receipt(ctx, m)
+		case "payout":
+			return s.call(ctx, role, m.IdempotencyKey, m.Headers["scheduled-for"])
+		default:
+			return s.call(ctx, role, m.IdempotencyKey, m.Body.ID)
+		}
+	})
+}
+
+func (s *shop) credit(ctx context.Context, m *message) error {
+	if err := s.call(ctx, "stock", "", m.Body.ID); err != nil {
+		return err
+	}
+	if err := s.call(ctx, "charge", m.IdempotencyKey, m.Body.ID); err != nil {
+		return err
+	}
+	return errors.Join(s.client.Queue("receipts").SendOnAck(m, m.Body), s.client.Queue("invoices").SendOnAck(m, m.Body))
+}
+
+func (s *shop) receipt(ctx context.Context, m *message) error {
+	if err := s.call(ctx, "receipt", m.IdempotencyKey, m.Body.ID); err != nil {
+		return err
+	}
+	return pgx.BeginFunc(ctx, s.pool, func(tx pgx.Tx) error {
+		return m.Claim(ctx, phxqueue.Pgx(tx), func() error {
+			_, err := tx.Exec(ctx, "insert into effects (effect, subject) values ('points', $1)", m.Body.ID)
+			return err
+		})
+	})
+}
+
+func (s *shop) call(ctx context.Context, provider, key, subject string) error {
+	body := strings.NewReader(fmt.Sprintf(`{"id":%q}`, subject))
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, s.providers+"/"+provider, body)
+	if err != nil {
+		return err
+	}
+	request.Header.Set("idempotency-key", key)
+	request.Header.Set("caller", "go")
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	switch response.StatusCode {
+	case http.StatusTooManyRequests:
+		return phxqueue.Postpone(busyDelay)
+	case http.StatusUnprocessableEntity:
+		return phxqueue.NonRetryable(fmt.Errorf("%s has failed", provider))
+	}
+	return nil
+}

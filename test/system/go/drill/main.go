@@ -1,0 +1,92 @@
+// The Go program of the drill's shop. test/system/drill/services/commands.ts describes its input. It ends with its
+// standard input.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log"
+	"os"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"phxqueue"
+)
+
+type command struct {
+	Do, Database, Providers, Queue, Role string
+	URLs                                 []string
+	Order                                json.RawMessage
+	DedupID                              string `json:"dedup_id"`
+	OutboxID                             string `json:"outbox_id"`
+}
+
+type answer struct {
+	Error    string `json:"error,omitempty"`
+	OutboxID string `json:"outbox_id,omitempty"`
+}
+
+// shop has the connections of one drill.
+type shop struct {
+	client    *phxqueue.Client
+	pool      *pgxpool.Pool
+	providers string
+}
+
+func main() {
+	var s shop
+	for input := json.NewDecoder(os.Stdin); input.More(); {
+		var c command
+		if err := input.Decode(&c); err != nil {
+			log.Fatal(err)
+		}
+		var a answer
+		if err := s.run(context.Background(), c, &a); err != nil {
+			a.Error = err.Error()
+		}
+		if err := json.NewEncoder(os.Stdout).Encode(a); err != nil {
+			log.Fatal(err)
+		}
+	}
+}
+
+func (s *shop) run(ctx context.Context, c command, a *answer) (err error) {
+	switch c.Do {
+	case "open":
+		s.providers = c.Providers
+		if s.client, err = phxqueue.Connect(ctx, phxqueue.Config{URLs: c.URLs}); err == nil {
+			s.pool, err = pgxpool.New(ctx, c.Database)
+		}
+	case "work":
+		_, err = s.client.Queue(c.Queue).StartWorker(ctx, phxqueue.WorkOptions{Concurrency: 4}, s.handlerOf(c.Role))
+	case "send":
+		err = pgx.BeginFunc(ctx, s.pool, func(tx pgx.Tx) (err error) {
+			a.OutboxID, err = s.client.Queue(c.Queue).SendTx(ctx, phxqueue.Pgx(tx), c.Order,
+				phxqueue.WithDedupID(c.DedupID), phxqueue.WithKey(c.DedupID), phxqueue.WithDedupMode(phxqueue.DedupPending))
+			return err
+		})
+	case "cancel":
+		err = pgx.BeginFunc(ctx, s.pool, func(tx pgx.Tx) error {
+			return s.client.Queue(c.Queue).AbortTx(ctx, phxqueue.Pgx(tx), c.selector(), phxqueue.AbortOptions{})
+		})
+	case "close":
+		limited, stop := context.WithTimeout(ctx, time.Second)
+		defer stop()
+		// A handler that outlasts the limit is no failure of the command.
+		_ = s.client.Close(limited)
+		s.pool.Close()
+	default:
+		err = fmt.Errorf("unknown command %q", c.Do)
+	}
+	return err
+}
+
+func (c command) selector() phxqueue.Selector {
+	if c.OutboxID != "" {
+		return phxqueue.Selector{OutboxID: c.OutboxID}
+	}
+	return phxqueue.Selector{DedupID: c.DedupID, Key: c.DedupID}
+}
