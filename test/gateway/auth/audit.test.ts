@@ -9,6 +9,7 @@ test.serial('writes an audit line for each administrative action, and none for s
   t.deepEqual(api.lines.splice(0), [`info audit action=enableKeys subject=${key.id} outcome=ok`]);
   const { ready_id } = await api.fillQueue('a');
   const { id } = await api.newKey({ send: 'a' });
+  await api.admin('PUT /v1/relays/shop', { name: 'shop', state: 'sending' });
   await api.admin(`DELETE /v1/keys/${id}`);
   await api.admin(`DELETE /v1/queues/a/messages/${ready_id}`);
   await api.admin('POST /v1/queues/a/groups/default/purge');

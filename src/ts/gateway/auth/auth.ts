@@ -102,7 +102,8 @@ export class Auth implements Guard {
     assert(access !== 'public', 'the route has an access rule');
     const caller = callerOf(call);
     // A caller who may not create a queue or a group can still confirm with PUT that it exists, which changes nothing.
-    const may_create = access.right === 'any' && method !== 'GET' && caller.may('admin', caller.queue);
+    const may_create =
+      access.right === 'any' && access.on_queue && method !== 'GET' && caller.may('admin', caller.queue);
     const is_audited = may_create || isAdministrative(access.right);
     // The routes of members have the new node's address in their body.
     if (is_audited && 'body' in call) caller.subject = Reflect.get(Object(call.body), 'address');
