@@ -1,4 +1,5 @@
 /** Tells the cluster whether the relay has caught up, which `backup resume` waits for after a restore. */
+import { hash } from 'node:crypto';
 import { describeError } from '../common/text/describe.js';
 import { now } from '../sdk/clock.js';
 import { isFull, type PhxQueueError } from '../sdk/errors.js';
@@ -125,7 +126,9 @@ export class RelayReports {
     this.#report_at_ms = now() + REPORT_MS;
     const body = { name, state, incarnation: this.#incarnation, problems };
     const options = { body, signal, timeoutMs: REPORT_MS };
-    const reply = await session.request<{ incarnation: string; held: boolean }>('PUT', `/v1/relays/${id}`, options);
+    // Any key with `monitor` sees this id, and the outbox's own id would let it abort the outbox's messages.
+    const path = `/v1/relays/${hash('sha256', id).slice(0, 32)}`;
+    const reply = await session.request<{ incarnation: string; held: boolean }>('PUT', path, options);
     if (!reply.held) this.#deleted = new Set(missing);
     if (reply.incarnation !== this.#incarnation) await this.#beginCatchingUp(reply.incarnation);
     // The operator is waiting, and may have created a queue or granted a right.

@@ -418,3 +418,12 @@ serialPostgresTest('with older nodes, controls wait and the relay says why, whil
   await untilRelayed(pool);
   t.is(await site.endOf('aborted'), 'aborted');
 });
+
+serialPostgresTest("the list of relays does not show the outbox's own id, which permits aborts", async (t) => {
+  const site = await startSite(t);
+  await site.startRelay();
+  const relay = await site.untilReported('caught_up');
+  const { rows } = await site.pool.query("select phxqueue.identify() ->> 'id' as id");
+  t.regex(rows[0].id, /^\S{16,}$/);
+  t.false(JSON.stringify(relay).includes(rows[0].id));
+});

@@ -12,7 +12,10 @@ const SILENCE_MS_MAX = 10_000;
 const REPORT_TIMEOUT_MS = 5_000;
 
 const RelayParams = Type.Object({
-  id: Type.String({ pattern: RELAY_ID_PATTERN, description: "The id of the relay's outbox." }),
+  id: Type.String({
+    pattern: RELAY_ID_PATTERN,
+    description: "Identifies the relay's outbox. Use a hash of its own id, which permits aborts.",
+  }),
 });
 const RelayName = Type.String({
   minLength: 1,

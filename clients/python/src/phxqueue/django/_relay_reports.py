@@ -1,5 +1,6 @@
 """Tells the cluster whether the relay has caught up, which `backup resume` waits for after a restore."""
 
+import hashlib
 import math
 from collections.abc import Callable
 from concurrent.futures import Future
@@ -121,7 +122,9 @@ class RelayReports:
             body["incarnation"] = self._incarnation
         self._reported = state
         self._report_at = until = now() + _REPORT_S
-        session, path = self._context.session, f"/v1/relays/{self._identity.id}"
+        # Any key with `monitor` sees this id, and the outbox's own id would let it abort the outbox's messages.
+        path = f"/v1/relays/{hashlib.sha256(self._identity.id.encode()).hexdigest()[:32]}"
+        session = self._context.session
         reply = session.call(lambda: session.transport.request("PUT", path, to_json(body), until=until))
         reply.add_done_callback(self._wake)
         self._open_report = _Report(reply, {each["queue"] for each in problems if each["code"] == "queue_not_found"})

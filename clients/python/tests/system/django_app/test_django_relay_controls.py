@@ -1,5 +1,6 @@
 """How the relay sends aborts and signals, and what it reports. long/test_django_restore.py restores a cluster."""
 
+import hashlib
 import uuid
 
 import pytest
@@ -29,7 +30,8 @@ def reports(monkeypatch, intercept, admin):
 
     monkeypatch.setattr(_relay_reports, "_REPORT_S", 0.05)
     reports = Reports()
-    path = f"/v1/relays/{one(admin, 'select phxqueue.identify()')['id']}"
+    outbox = one(admin, "select phxqueue.identify()")["id"]
+    path = f"/v1/relays/{hashlib.sha256(outbox.encode()).hexdigest()[:32]}"
     intercept(path, lambda body, _: reports.append(body) or reply_with(200, json=reports.reply))
     return reports
 
