@@ -137,7 +137,7 @@ export class RelayReports {
 
   async #beginCatchingUp(incarnation: string): Promise<void> {
     const select = `select clock_timestamp() as moment,
-      array(select distinct queue from phxqueue.sources where numbered_through > 0 and not is_set_aside) as queues`;
+      array(select distinct queue from phxqueue.sources where numbered_through > 0) as queues`;
     const [row] = await selectRows<{ moment: string; queues: string[] }>(this.#context.database, select);
     if (row === undefined) return;
     const begun = new Map([...this.#relay.queues().values()].map((queue) => [queue, queue.begun_checks]));

@@ -2,7 +2,7 @@
 import type { ExecutionContext } from 'ava';
 import { outbox } from '../../../src/ts/postgres.js';
 import { countRows, serialPostgresTest, untilRelayed } from '../../postgres/fixture.js';
-import { readyBodies } from '../../sdk/client/fixture.js';
+import { gate, readyBodies } from '../../sdk/client/fixture.js';
 import { assertEventually } from '../../support/waiting.js';
 import { startSite } from './disaster_fixture.js';
 
@@ -53,6 +53,32 @@ serialPostgresTest(
     t.is(await messages.find(({ body }) => body === 'paid')?.step.waitFor('paid'), 5);
   },
 );
+
+serialPostgresTest('the relay has not caught up before it has taken back the rows of a deleted queue', async (t) => {
+  const site = await startSite(t);
+  const backup = await site.backUp();
+  await relayOnce(site, () => site.relayOrder('a'));
+  await replaceQueue(t, site, 1);
+  const states: string[] = [];
+  const reported = gate();
+  let incarnation: string | undefined;
+  await site.restore(backup, true, async () =>
+    site.intercept(async ({ method, body }, forward) => {
+      // The relay cannot check the queue until it has reported on the new incarnation.
+      if (method !== 'PUT') return reported.opened.then(forward);
+      const reply = await forward();
+      if (incarnation !== undefined && body.incarnation === incarnation) {
+        states.push(body.state);
+        reported.open();
+      }
+      incarnation = reply.body.incarnation;
+      return reply;
+    }),
+  );
+  await site.untilReported('caught_up');
+  t.is(states[0], 'sending');
+  t.deepEqual(await readyBodies(site.orders()), ['a']);
+});
 
 serialPostgresTest(
   'outbox.retry gives a new queue the rows of the deleted one with their first verdicts',
