@@ -12,7 +12,7 @@ import phxqueue
 from phxqueue._transport import transport as _transport
 from phxqueue._transport.http import Connection
 
-pytest_plugins = ["flows", "phxqueue.testing"]
+pytest_plugins = ["flows", "restorable_node", "phxqueue.testing"]
 
 
 @pytest.fixture(scope="session")

@@ -1,68 +1,15 @@
 """The relay after a real restore: what the application has committed holds, and `backup resume` waits for it."""
 
-import socket
-import subprocess
-
 import pytest
 from django.db import transaction
 from relays import failed_codes, one, outcome_of, until_relayed
-from support import PATIENT, ROOT, TIMEOUT_MS, TIMEOUT_S, stored, until
+from support import TIMEOUT_MS, stored, until
 
-import phxqueue
 from phxqueue.django import abort, send, signal
 from phxqueue.django._relay import running_relay
 from phxqueue.testing import until_idle
 
 pytestmark = pytest.mark.usefixtures("configure")
-
-PROGRAM = ["node", str(ROOT / "bin/phxqueue")]
-
-
-class Node:
-    """One node that keeps its address through restores."""
-
-    def __init__(self, folder):
-        with socket.create_server(("127.0.0.1", 0)) as probe:
-            self._address = f"127.0.0.1:{probe.getsockname()[1]}"
-        self._folder = folder
-        self._restores = 0
-        self._start()
-        self.client = phxqueue.connect(f"http://{self._address}", **PATIENT)
-
-    def run(self, *arguments):
-        command = [*PROGRAM, *arguments, "--url", f"http://{self._address}"]
-        return subprocess.run(command, cwd=self._folder, capture_output=True, text=True, timeout=TIMEOUT_S)
-
-    def back_up(self):
-        assert self.run("backup", "create", "backup").returncode == 0
-
-    def restore(self):
-        self.kill()
-        self._restores += 1
-        command = [*PROGRAM, "backup", "restore", "backup", "--hold", "--data", f"data-{self._restores}"]
-        subprocess.run(command, cwd=self._folder, check=True, timeout=TIMEOUT_S)
-        self._start()
-
-    def resume(self):
-        resumed = self.run("backup", "resume")
-        assert resumed.returncode == 0, resumed.stdout + resumed.stderr
-
-    def kill(self):
-        self._process.kill()
-        self._process.wait()
-
-    def _start(self):
-        command = [*PROGRAM, "serve", "--listen", self._address, "--data", f"data-{self._restores}"]
-        self._process = subprocess.Popen(command, cwd=self._folder)
-        until(lambda: self.run("queue", "list").returncode == 0)
-
-
-@pytest.fixture
-def node(tmp_path):
-    node = Node(tmp_path)
-    yield node
-    node.client.close(timeout_ms=0)
-    node.kill()
 
 
 def test_rows_keep_their_keys_and_verdicts_through_two_restores(admin, node):
