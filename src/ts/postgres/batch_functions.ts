@@ -46,7 +46,8 @@ begin
   return (
     with known as (
       select row_sequence, v.verdict, v.target, a.options
-      from phxqueue.verdicts_of(s, first_row, last_row) v full join unnest(sequences, aborts) as a(row_sequence, options) using (row_sequence)
+      from phxqueue.verdicts_of(s, first_row, last_row) v
+      full join unnest(sequences, aborts) as a(row_sequence, options) using (row_sequence)
     ), annotated as materialized (
       select r.sequence, r.message,
         json_strip_nulls(json_build_object('verdict', k.verdict, 'target', k.target, 'created_at', ${timeText('r.created_at')},
@@ -237,7 +238,8 @@ begin
     select json_agg(problem) into problems from (
       select * from set_aside
       union all
-      select 'signal_late', format('signal number %s of source %s was timely before the restore, but its wait has now timed out', j.sequence, s.id)
+      select 'signal_late',
+        format('signal number %s of source %s was timely before the restore, but its wait has now timed out', j.sequence, s.id)
       from judged j join phxqueue.verdicts_of(s, first_row, last_row) v on v.row_sequence = j.sequence
       where v.verdict = 'timely' and j.verdict = 'late'
     ) problem;

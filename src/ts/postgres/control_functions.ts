@@ -130,7 +130,8 @@ export const CONTROL_FUNCTIONS: string = `
 -- A view has its owner's rights, so a role that only sends can read this one.
 create view phxqueue.older_relay as
 select renewed_at
-from phxqueue.relay where version < ${SCHEMA_VERSION} and abs(extract(epoch from clock_timestamp() - renewed_at)) * 1000 <= ${RELAY_LEASE_MS};
+from phxqueue.relay where version < ${SCHEMA_VERSION}
+  and abs(extract(epoch from clock_timestamp() - renewed_at)) * 1000 <= ${RELAY_LEASE_MS};
 grant select on phxqueue.older_relay to public;
 
 -- Stores a control that its caller has checked. It returns null, or the reason for which it has stored nothing.

@@ -137,7 +137,8 @@ declare
   source_id text;
   through bigint;
   deleted integer;
-begin${deleteObsolete('verdicts', 'first_sequence', 'first_sequence + cardinality(verdicts) - 1')}${deleteObsolete('aborts', 'sequence', 'sequence')}
+begin${deleteObsolete('verdicts', 'first_sequence', 'first_sequence + cardinality(verdicts) - 1')}
+${deleteObsolete('aborts', 'sequence', 'sequence')}
 ${deleteObsolete('aborted_sends', 'sequence', 'sequence')}
   return false;
 end $$;

@@ -29,6 +29,7 @@ const OTHER_LIMITS: Readonly<Record<string, readonly string[]>> = {
     'whoami',
   ],
   'one schedule or push': ['getSchedule', 'previewSchedule', 'getPush'],
+  'a fixed number of small entries': ['listRelays', 'listRestoredWorkflows'],
   'the number of nodes': ['getCluster', 'reconcileCluster', 'listMembers', 'listStores'],
 };
 const OPEN = new AbortController().signal;

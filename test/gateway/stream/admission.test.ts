@@ -193,16 +193,17 @@ for (const [failure, sendChecked, status, stays_open] of [
 
 /** Leases of one message, and a call that has received them. */
 function leasesOf({ calls, caller, reached }: Gateway, message: object = {}, queue: object = {}) {
-  const messages = [{ id: 1, lease: 1, message: Buffer.of(), steps: [], ...message }];
+  const messages = [{ id: 1, lease: 1, message: Buffer.of(), steps: [], renewal: 0, ...message }];
   const leases = { target: { queue: { ...(QUEUE as object), ...queue }, group_id: 1 }, index: 0, reply: { messages } };
   const client = { leases: { release: async () => reached.push('release') } };
   const exchange = calls.begin({ queue: 'q' });
   return { exchange, reply: () => recordsReply({ client, caller, exchange } as never, leases as never, {}) };
 }
 
-test('a message of a pub, or one with steps or an origin, is not delivered as a record', (t) => {
+test('a message of a pub, or one with steps, new keys or an origin, is not delivered as a record', (t) => {
   const gateway = startGateway();
   t.not(leasesOf(gateway).reply(), undefined);
+  t.is(leasesOf(gateway, { renewal: 7 }).reply(), undefined);
   t.is(leasesOf(gateway, {}, { pub_id: 1 }).reply(), undefined);
   t.is(leasesOf(gateway, { steps: [{}] }).reply(), undefined);
   t.is(leasesOf(gateway, { message: encode('QueueMessage', { origin: {} }) }).reply(), undefined);

@@ -16,7 +16,7 @@ async function brokenBy(action: 'ack' | 'nack' | 'extend', attempts: number, rel
   const content = { id: 'id', body: Buffer.from('0'), key: '', tenant: '', priority: 4 };
   history.sent.push({ serial: 0, queue, content } as never);
   const receive = { queue, group: 'a', began_ms: 0, per_key: 1, lease_ms: 1_000 };
-  const received = { receipt: `1.2.3.0.5.${LEASE}`, attempt: 3, ...content };
+  const received = { receipt: `1.2.3.0.5.${LEASE}`, attempt: 3, steps: [], renewal: 0, ...content };
   const [delivery] = history.received(receive as never, [received as never], 0);
   const target = { queue_uid: 2, group_id: 3 };
   for (const settlement of releases) {

@@ -229,7 +229,8 @@ export function claimCases(url: string): void {
     ]);
     await old.end();
     await pool.query(
-      'create or replace function phxqueue.hold_lease(relay_id uuid, schema_version integer) returns boolean language sql as $$ select false $$',
+      `create or replace function phxqueue.hold_lease(relay_id uuid, schema_version integer)
+      returns boolean language sql as $$ select false $$`,
     );
     const shipments = await client.createQueue<number>(target, SETTINGS);
     const { relay } = startRelay(t, pool, client);

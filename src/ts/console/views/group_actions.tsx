@@ -73,7 +73,8 @@ function Replay({ queue, group: { name }, stable_keys }: ReplayProps): JSX.Eleme
       <p>The group's workers receive again every message since this time that is still in the queue's history.</p>
       <p>
         {stable_keys
-          ? 'A replayed workflow repeats its steps, whether it has finished or is still waiting. A message that was sent with stable keys keeps its signals, and its dead letter leaves the list.'
+          ? 'A replayed workflow repeats its steps, whether it has finished or is still waiting. ' +
+            'A message that was sent with stable keys keeps its signals, and its dead letter leaves the list.'
           : 'A replayed workflow loses its signals and repeats all its steps, whether it has finished or is still waiting.'}
       </p>
       <p>

@@ -12,7 +12,7 @@ test('a deposed master reports neither the catalog nor its stopped copies', asyn
   await run(context.apply({ queue_uid: 9, queue_id: target.queue_id ?? 0 }, 'move', { step: 'create', epoch: 1 }));
   like(t, health.status(), { leads_catalog: true, stopped_copies: [{ cause: 'missing' }] });
   depose(store);
-  t.deepEqual(health.status(), { leads_catalog: false, stopped_copies: [] });
+  t.deepEqual(health.status(), { leads_catalog: false, restore_hold: false, stopped_copies: [] });
 });
 
 test('a damaged partition is listed before the marks of missing ones, and the oldest mark comes last', async (t) => {

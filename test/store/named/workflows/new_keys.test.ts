@@ -1,10 +1,12 @@
 /** Replays and redrives of a queue with `stable_keys`, through the masters: across queues, restarts, moves and restores. */
+
 import test, { type ExecutionContext } from 'ava';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
 import {
   type DeadLetterRemoval,
   removeDeadLetters,
 } from '../../../../src/ts/store_client/queues/dead_letter_removal.js';
+import { like } from '../../../support/like.js';
 import { HOUR_MS, joined, startWorkflows } from './fixture.js';
 
 const STABLE = { stable_keys: true };
@@ -88,11 +90,11 @@ test('new_keys is refused without stable_keys, and below feature level 8', async
   const { begin, replay, redrive, store, cluster, run } = await startOrders(t, { stable_keys: false });
   await (await begin()).nack({ dead: true });
   for (const request of [() => replay(true), () => redrive({ new_keys: true })])
-    t.like(await t.throwsAsync(request), { reason: 'invalid_argument', field: 'new_keys' });
+    like(t, await t.throwsAsync(request), { reason: 'invalid_argument', field: 'new_keys' });
   t.is(store.partition('orders').group(1).dead.count, 1);
   store.log.level = 7;
   const replaying = cluster.connect().admin.replay('orders', 'default', 0, {}, { new_keys: true });
-  t.like(await t.throwsAsync(run(replaying)), { reason: 'upgrade_required' });
+  like(t, await t.throwsAsync(run(replaying)), { reason: 'upgrade_required' });
 });
 
 test('a renewal comes back from the dead-letter queue after the history has lost it, unless the redrive gives another', async (t) => {

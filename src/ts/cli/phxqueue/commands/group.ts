@@ -21,7 +21,9 @@ import { addPushCommands } from './push.js';
 const INBOX_EFFECT =
   'The PostgreSQL inbox skips claimed messages: see "Redo claimed messages" in docs/reference/postgres.md.';
 const REPLAY_EFFECTS = `Workflows start again without their signals, even finished ones.\n${INBOX_EFFECT}`;
-const STABLE_REPLAY_EFFECTS = `Workflows start again, even finished ones. A message that was sent with stable_keys keeps its signals, and its dead letter leaves the list.\n${INBOX_EFFECT}`;
+const STABLE_REPLAY_EFFECTS =
+  'Workflows start again, even finished ones. A message that was sent with stable_keys keeps its signals, ' +
+  `and its dead letter leaves the list.\n${INBOX_EFFECT}`;
 
 interface ReplayOptions extends ClientOptions {
   readonly since: string | number;

@@ -1,5 +1,7 @@
 /** With `stable_keys`, a replayed delivery takes the place of its message's dead letter and of a redriven copy. */
+
 import test from 'ava';
+import { like } from '../../../../../support/like.js';
 import { withCostlySteps } from '../../../costly_steps.js';
 import { bodies, keyed } from '../fixture.js';
 import { DAY_MS, Jobs, TWO_GROUPS } from '../jobs.js';
@@ -18,9 +20,9 @@ test('a replay takes the dead letters that it covers, in its own group', (t) => 
   for (const { group_id } of TWO_GROUPS) kill(queue, group_id);
   t.is(queue.apply('replay', { since_ms: queue.wall_ms }), 1);
   t.deepEqual([bodies(queue.deadLetters(1)), bodies(queue.deadLetters(2))], [['old'], ['old', 'new']]);
-  t.like(queue.counts(), { ready: 1, dead: 1, dead_lettered: 2, discarded: 0 });
+  like(t, queue.counts(), { ready: 1, dead: 1, dead_lettered: 2, discarded: 0 });
   t.deepEqual(queue.drain(), ['new']);
-  t.like(queue.status(id), { state: 'settled', outcome: 'acknowledged' });
+  like(t, queue.status(id), { state: 'settled', outcome: 'acknowledged' });
   t.is(queue.redrive(), 1);
   t.deepEqual(queue.drain(), ['old']);
 });
@@ -60,7 +62,7 @@ for (const strict_order of [false, true]) {
     queue.send(keyed('a1', 'a2', 'a3'));
     kill(queue);
     queue.replay();
-    t.like(queue.counts(), { dead: 0, blocked_keys: 0 });
+    like(t, queue.counts(), { dead: 0, blocked_keys: 0 });
     t.deepEqual(queue.drain(), ['a1', 'a2', 'a3']);
   });
 }
