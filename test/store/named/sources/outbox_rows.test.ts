@@ -154,6 +154,17 @@ test('a row that a recovery has stored without its number is not stored twice', 
   t.deepEqual(await ready(), ['a']);
 });
 
+test('a restored workflow suppresses pending rows while it waits for a signal, and none once it has that', async (t) => {
+  const { verdicts, next, store, clock, pay } = await startOutbox(t);
+  await verdicts([{ name: 'a', ...PENDING }]);
+  await (await next('orders', { stable_keys: true })).wait('paid', 'signal');
+  store.backUp()();
+  await clock.advance(5_000);
+  t.deepEqual(await verdicts([{ name: 'b', ...PENDING }]), ['duplicate']);
+  await pay('a');
+  t.deepEqual(await verdicts([{ name: 'c', ...PENDING }]), ['stored_stable']);
+});
+
 test("a row with the outbox id of another outbox's message does not abort that message", async (t) => {
   const { sendRows, relay, ready, abort } = await startOutbox(t);
   await sendRows([{ name: 'a' }]);

@@ -835,7 +835,8 @@ $$;
 -- A view has its owner's rights, so a role that only sends can read this one.
 create view phxqueue.older_relay as
 select renewed_at
-from phxqueue.relay where version < 5 and abs(extract(epoch from clock_timestamp() - renewed_at)) * 1000 <= 5000;
+from phxqueue.relay where version < 5
+  and abs(extract(epoch from clock_timestamp() - renewed_at)) * 1000 <= 5000;
 grant select on phxqueue.older_relay to public;
 
 -- Stores a control that its caller has checked. It returns null, or the reason for which it has stored nothing.
@@ -1287,7 +1288,8 @@ begin
   return (
     with known as (
       select row_sequence, v.verdict, v.target, a.options
-      from phxqueue.verdicts_of(s, first_row, last_row) v full join unnest(sequences, aborts) as a(row_sequence, options) using (row_sequence)
+      from phxqueue.verdicts_of(s, first_row, last_row) v
+      full join unnest(sequences, aborts) as a(row_sequence, options) using (row_sequence)
     ), annotated as materialized (
       select r.sequence, r.message,
         json_strip_nulls(json_build_object('verdict', k.verdict, 'target', k.target, 'created_at', to_char(r.created_at at time zone 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"'),
@@ -1476,7 +1478,8 @@ begin
     select json_agg(problem) into problems from (
       select * from set_aside
       union all
-      select 'signal_late', format('signal number %s of source %s was timely before the restore, but its wait has now timed out', j.sequence, s.id)
+      select 'signal_late',
+        format('signal number %s of source %s was timely before the restore, but its wait has now timed out', j.sequence, s.id)
       from judged j join phxqueue.verdicts_of(s, first_row, last_row) v on v.row_sequence = j.sequence
       where v.verdict = 'timely' and j.verdict = 'late'
     ) problem;
@@ -1624,6 +1627,7 @@ begin
     get diagnostics deleted = row_count;
     if deleted = 5000 then return true; end if;
   end loop;
+
   source_id := '';
   loop
     select source into source_id from phxqueue.aborts where queue = name and source > source_id order by source limit 1;

@@ -11,6 +11,7 @@ import { checkRemembered } from '../changes/repeated_send.js';
 import { noteLastMessage } from '../schedules/last_messages.js';
 import { finishRows, hasVerdict, isPendingFor, originalOfResent, windowStartOf } from '../sources/sent_rows.js';
 import type { CommandContext } from './command.js';
+import { mayHaveFinished } from './control/lost_history.js';
 import { digestText } from './digests.js';
 import { MAX_BYTES_ID } from './limit_shares.js';
 import type { StateLimits } from './limits.js';
@@ -211,7 +212,7 @@ export function checkSend(
         const in_send = new_unique.get(digest) ?? new_digests.get(digest);
         if (in_send !== undefined && isPendingFor(send.messages[in_send.index], message)) return in_send;
         // A lost cluster may have finished the message that a row would otherwise duplicate.
-        const suppresses = (id: number): boolean => isPending(id) && !(row && partition.mayHaveRun(id));
+        const suppresses = (id: number): boolean => isPending(id) && !(row && mayHaveFinished(partition, id, wall_ms));
         const original = idsWithDigest(partition, dedup_digest, wall_ms).find(suppresses);
         if (original !== undefined) return original;
       }

@@ -2,6 +2,7 @@
  * A restore forgets what the lost cluster did after the backup. If a message that may have run in that time is aborted,
  * no journal says what is left to undo. It therefore ends as the dead letter `history_lost` instead of as aborted.
  */
+import { StepKind } from '../../../../../protocol/queues/workflows.js';
 import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
 import { PositionSet } from '../collections/position_set.js';
 import type { LaneGroup } from '../lanes/lane_group.js';
@@ -9,6 +10,9 @@ import type { LeaseGroup } from '../lease_group.js';
 import { type MessageRef, movedRef, withKind } from '../message_ref.js';
 import { NO_DETAILS } from '../outcomes.js';
 import type { Partition } from '../partition.js';
+
+/** The waits that end with a time or a signal. A wait for children also ends when they have run again. */
+const OWN_WAITS: readonly number[] = [StepKind.sleep, StepKind.signal, StepKind.any_signal];
 
 /**
  * A group's dead letters `history_lost`. They stay out of the `dead_letter_queue`, whose workers would take a cancelled
@@ -71,6 +75,18 @@ export function markMayHaveRun(partition: Partition, restored_ms: number): void 
   }
   if (partition.groups.size === 0) mark(partition.messages.from(partition.history_end));
   for (const ref of partition.delayed.table.from(0)) if (ref.time_ms <= restored_ms) mark([ref]);
+}
+
+/**
+ * Whether a lost cluster may have finished a message that is unfinished here. A workflow that still waits for a time or
+ * a signal counts as unfinished, because its mark can last for months, and the outbox repeats its signals first.
+ */
+export function mayHaveFinished(partition: Partition, id: number, wall_ms: number): boolean {
+  const stillWaits = (group: LeaseGroup): boolean => {
+    const wait = group.workflows?.journals.waitOf(group, id);
+    return wait !== undefined && OWN_WAITS.includes(wait.kind) && wait.time_ms > wall_ms;
+  };
+  return partition.mayHaveRun(id) && ![...partition.groups.values()].some(stillWaits);
 }
 
 /** Runs an abort whose sender knows that the message never began, so that the message can end as aborted. */
