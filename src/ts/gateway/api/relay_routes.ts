@@ -1,6 +1,7 @@
 /** The routes through which relays report to the cluster, so that a restored cluster knows when it has their rows. */
+
+import { RELAY_ID_PATTERN, RELAY_STATES, REPORT_LIMITS } from '../../common/queue_api/restore_hold.js';
 import type { RelayEntry } from '../../protocol/messages.js';
-import { RELAY_ID_PATTERN, RELAY_STATES, REPORT_LIMITS } from '../../protocol/queues/restore.js';
 import type { ClusterRestore } from '../../store_client/queues/restore_client.js';
 import { formatInstant, instant } from './fields.js';
 import { type Route, route } from './route.js';

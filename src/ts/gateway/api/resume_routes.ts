@@ -1,5 +1,5 @@
 /** The routes with which an operator ends the hold of a restored cluster. */
-import { RESTORED_WORKFLOWS_MAX } from '../../protocol/queues/restore.js';
+import { RESTORED_WORKFLOWS_MAX } from '../../common/queue_api/restore_hold.js';
 import { Count } from './fields.js';
 import { ApiError } from './problem.js';
 import { relayJson } from './relay_routes.js';

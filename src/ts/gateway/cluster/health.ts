@@ -1,7 +1,7 @@
 /** Reduces the state of a cluster to one verdict. The most serious problem gives the reason. */
 import { isNearlyFull } from '../../common/files/disk.js';
+import { RESUME_ADVICE } from '../../common/queue_api/restore_hold.js';
 import type { CheckQueuesResponse, QueueProblem } from '../../protocol/messages.js';
-import { RESUME_ADVICE } from '../../protocol/queues/restore.js';
 import type { ClusterJson, NodeJson, StoreJson } from './schemas.js';
 
 /** The replicas report at slightly different times, so a busy cluster always shows a small lag. */

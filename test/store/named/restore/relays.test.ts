@@ -1,7 +1,7 @@
 /** The table of relays, and their reports. */
 import test, { type ExecutionContext } from 'ava';
 import { levelOf } from '../../../../src/ts/common/queue_api/feature_levels.js';
-import { RELAYS_MAX } from '../../../../src/ts/protocol/queues/restore.js';
+import { RELAYS_MAX } from '../../../../src/ts/common/queue_api/restore_hold.js';
 import { RELAY_EXPIRY_MS, RELAY_RENEWAL_MS } from '../../../../src/ts/store/named/master/restore/relay_reports.js';
 import { encodeRelayCommand } from '../../../../src/ts/store/named/replicated/catalog/relay_table.js';
 import { like } from '../../../support/like.js';

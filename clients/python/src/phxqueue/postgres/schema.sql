@@ -1483,7 +1483,7 @@ begin
       from judged j join phxqueue.verdicts_of(s, first_row, last_row) v on v.row_sequence = j.sequence
       where v.verdict = 'timely' and j.verdict = 'late'
     ) problem;
-    -- Such a control is judged anew if a restore brings back the queue that has its target.
+    -- Such a control is judged again if a restore brings back the queue that has its target.
     new_verdicts := array_replace(new_verdicts, 'unknown_target', null);
   end if;
   if array_remove(new_verdicts, null) <> '{}' then

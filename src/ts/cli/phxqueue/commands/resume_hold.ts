@@ -1,9 +1,9 @@
 /** `phxqueue backup resume` without a file: ends the `--hold` of a restore or a recovery. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Option } from 'commander';
+import { RESTORED_WORKFLOWS_MAX, RESUME_ADVICE } from '../../../common/queue_api/restore_hold.js';
 import type { Relay, Relays } from '../../../gateway/api/relay_routes.js';
 import type { RestoredWorkflows } from '../../../gateway/api/resume_routes.js';
-import { RESTORED_WORKFLOWS_MAX, RESUME_ADVICE } from '../../../protocol/queues/restore.js';
 import { PhxQueueError } from '../../../sdk/errors.js';
 import { formatCount } from '../../table.js';
 import { type Api, withApi } from '../api.js';

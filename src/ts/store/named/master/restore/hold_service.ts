@@ -2,8 +2,9 @@
  * This folder serves a cluster after a restore (docs/internals/backup.md#the-restore-hold). This file shows and ends the
  * restore hold of a Paxos group.
  */
+
+import { RESUME_ADVICE } from '../../../../common/queue_api/restore_hold.js';
 import type { EndRestoreHoldRequest, QueueTarget, RestoreState } from '../../../../protocol/messages.js';
-import { RESUME_ADVICE } from '../../../../protocol/queues/restore.js';
 import type { QueueContext } from '../../context.js';
 import { encodeEndRestoreHold } from '../../replicated/last_restore.js';
 import type { Handlers } from '../../service.js';

@@ -1,8 +1,9 @@
 /** The reports of relays on the catalog's master. Only a relay's id, its name and a coarse time are replicated. */
+
+import { RELAY_ID_PATTERN, RELAYS_MAX, REPORT_LIMITS } from '../../../../common/queue_api/restore_hold.js';
 import { PhxError } from '../../../../errors.js';
 import type { Init, RelayCommand, RelayEntry, RelayReport, RelayRequest } from '../../../../protocol/messages.js';
 import { checkArgument, QueueError } from '../../../../protocol/queues/errors.js';
-import { RELAY_ID_PATTERN, RELAYS_MAX, REPORT_LIMITS } from '../../../../protocol/queues/restore.js';
 import type { QueueContext } from '../../context.js';
 import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
 import { encodeRelayCommand, type RelayTable } from '../../replicated/catalog/relay_table.js';

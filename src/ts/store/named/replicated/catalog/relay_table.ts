@@ -6,8 +6,8 @@
  *   section "relays"  a RelayList
  */
 import { levelOf } from '../../../../common/queue_api/feature_levels.js';
+import { RELAYS_MAX } from '../../../../common/queue_api/restore_hold.js';
 import { decode, encode, type Init, type RelayCommand, type RelayEntry } from '../../../../protocol/messages.js';
-import { RELAYS_MAX } from '../../../../protocol/queues/restore.js';
 import type { Feature } from '../../../state/feature.js';
 
 export const RELAY_KIND = 92;

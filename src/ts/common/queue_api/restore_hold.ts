@@ -1,4 +1,4 @@
-/** The limits and texts of the restore hold and of the relays' reports, which stores and gateways share. */
+/** The limits and texts of the restore hold and of the relays' reports, which servers and the command line share. */
 
 /** The most relays that a cluster remembers. All replicas must use the same number. */
 export const RELAYS_MAX = 1_000;
