@@ -17,6 +17,12 @@ from phxqueue.postgres import install
 pytestmark = pytest.mark.usefixtures("configure", "hurry")
 
 
+def report_id(admin):
+    """The id under which the relay of this outbox reports."""
+    outbox = one(admin, "select phxqueue.identify()")["id"]
+    return hashlib.sha256(outbox.encode()).hexdigest()[:32]
+
+
 @pytest.fixture
 def reports(monkeypatch, intercept, admin):
     """Answers the relay's reports with `reports.reply`, and lists them."""
@@ -30,8 +36,7 @@ def reports(monkeypatch, intercept, admin):
 
     monkeypatch.setattr(_relay_reports, "_REPORT_S", 0.05)
     reports = Reports()
-    outbox = one(admin, "select phxqueue.identify()")["id"]
-    path = f"/v1/relays/{hashlib.sha256(outbox.encode()).hexdigest()[:32]}"
+    path = f"/v1/relays/{report_id(admin)}"
     intercept(path, lambda body, _: reports.append(body) or reply_with(200, json=reports.reply))
     return reports
 
@@ -190,7 +195,7 @@ def test_a_deleted_queue_that_a_restore_may_have_brought_back_is_checked(admin, 
 
 def test_a_cluster_that_refuses_reports_still_gets_the_rows(admin, client, queue, intercept):
     refusal = reply_with(404, json={"code": "route_not_found", "detail": "no such route", "retryable": False})
-    refused = intercept(one(admin, "select phxqueue.identify()")["id"], lambda *_: refusal)
+    refused = intercept(report_id(admin), lambda *_: refusal)
     with running_relay(client):
         until(lambda: refused)
         send(queue.name, 1)
