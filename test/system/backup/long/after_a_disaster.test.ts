@@ -44,7 +44,7 @@ interface Shop extends Program {
 function stable(output: string): string {
   return output
     .replace(/Relay ".*"/, 'Relay')
-    .replace(/[\da-f-]{36}/g, 'ID')
+    .replace(/[\da-f-]{32,36}/g, 'ID')
     .replace(/ +/g, ' ');
 }
 
