@@ -173,6 +173,7 @@ test.serial(
     t.regex(refused.stdout, /"retired on db1".* is missing/);
     t.regex(refused.stdout, /"new on db1".* is blocked.\n {2}queue "mail": it is gone \(queue_not_found\)/);
     t.true(refused.stdout.includes(id));
+    t.regex((await resume('--dry-run')).stdout, /More workflows may be listed/);
     t.is((await request('POST', '/v1/backup/resume', { incarnation })).status, 409);
 
     t.is((await request('DELETE', '/v1/relays/retired')).status, 204);

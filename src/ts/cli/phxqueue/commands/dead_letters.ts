@@ -144,10 +144,10 @@ async function listDeadLetters(api: Api, queue: string, options: ListOptions): P
       printError(`There are no ${Object.values(filters).some(Boolean) ? 'such ' : ''}dead letters${scope}.`);
     else printTable(...withOptionalColumns(page.messages, header, rows));
     noteBlockedKeys(queue, page);
+    if (page.messages.some(({ reason }) => reason === HISTORY_LOST))
+      printError('A dead letter history_lost may have run before the restore. Check its effects, then drop it.');
     for (const { id, abort_requested, reason } of page.messages) {
-      if (reason === HISTORY_LOST)
-        printError(`${id} may have run before the restore. Check its effects, then drop it.`);
-      else if (abort_requested)
+      if (abort_requested && reason !== HISTORY_LOST)
         printError(`${id} was aborted before it failed, or with its parent. A redrive only cleans up.`);
     }
     if (rows.length === 0) noteMissingTenant(options);

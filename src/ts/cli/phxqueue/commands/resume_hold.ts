@@ -108,6 +108,8 @@ function printOutcome({ status, relays, workflow_count, workflows }: Outcome, { 
     if (left_out > 0) print(`${left_out} more are not shown. --json lists up to ${RESTORED_WORKFLOWS_MAX}.`);
     print('An abort of the lost time is repeated only if it came from an outbox.\n');
   }
+  if (dryRun && relays.some(({ state }) => state !== 'caught_up'))
+    print('More workflows may be listed once every relay has caught up.');
   if (status === 'resumed') print('Resumed the cluster.');
   else if (dryRun) print('This was a dry run: the cluster is still held.');
 }
