@@ -41,6 +41,26 @@ test('a held store proposes and grants no lease, and serves a waiting receive wh
   t.true(store.lines.some((line) => line.includes('the restore hold has ended')));
 });
 
+test('a wait that began at feature level 4, and is overdue at the restore, lasts until the resume', async (t) => {
+  const { cluster, clock, store, client, run, begin, send, details } = await startWorkflows(t);
+  const { level } = store.log;
+  store.log.level = 4;
+  const order = await begin();
+  await order.wait('paid', 'signal', MINUTE_MS);
+  store.log.refuse('tick');
+  await clock.advance(2 * MINUTE_MS);
+  // This command moves the replicated clock beyond the deadline.
+  await send();
+  store.log.level = level;
+  hold(cluster.stores);
+  store.log.refuse(null);
+  await clock.advance(MINUTE_MS);
+  t.is((await details(order.id))?.waiting_for, 'signal');
+  await run(resume(client));
+  await clock.advance(2_000);
+  t.is((await details(order.id))?.waiting_for, 'worker');
+});
+
 test('no message expires while the store is held, with or without a group', async (t) => {
   const { clock, store, client, run } = startVirtual(t);
   await run(client.catalog.createQueue('jobs', { retention_ms: MINUTE_MS }));

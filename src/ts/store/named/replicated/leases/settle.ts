@@ -123,7 +123,9 @@ export function endDueTimers(group: LeaseGroup, now: CommandContext): void {
     const leased = unsettled.in_flight.first;
     if (leased === undefined || leased.due_ms > now.clock_ms) {
       const retried = unsettled.backoff.first;
-      if (retried !== undefined) unsettled.setState(retried, DeliveryState.WAITING);
+      // A wait that began below feature level 5 is in this heap, and must outlast a restore hold like any other.
+      if (retried?.is_suspended && now.restore_hold) unsettled.suspendUntil(retried, now.wall_ms);
+      else if (retried !== undefined) unsettled.setState(retried, DeliveryState.WAITING);
       continue;
     }
     const { id } = leased;
