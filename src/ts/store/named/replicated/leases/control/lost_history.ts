@@ -11,8 +11,8 @@ import { type MessageRef, movedRef, withKind } from '../message_ref.js';
 import { NO_DETAILS } from '../outcomes.js';
 import type { Partition } from '../partition.js';
 
-/** The waits that end with a time or a signal. A wait for children also ends when they have run again. */
-const OWN_WAITS: readonly number[] = [StepKind.sleep, StepKind.signal, StepKind.any_signal];
+/** A wait for children is left out, because the lost cluster may have finished those children, and then their parent. */
+const WAITS_FOR_TIME_OR_SIGNAL: readonly number[] = [StepKind.sleep, StepKind.signal, StepKind.any_signal];
 
 /**
  * A group's dead letters `history_lost`. They stay out of the `dead_letter_queue`, whose workers would take a cancelled
@@ -84,7 +84,7 @@ export function markMayHaveRun(partition: Partition, restored_ms: number): void 
 export function mayHaveFinished(partition: Partition, id: number, wall_ms: number): boolean {
   const stillWaits = (group: LeaseGroup): boolean => {
     const wait = group.workflows?.journals.waitOf(group, id);
-    return wait !== undefined && OWN_WAITS.includes(wait.kind) && wait.time_ms > wall_ms;
+    return wait !== undefined && WAITS_FOR_TIME_OR_SIGNAL.includes(wait.kind) && wait.time_ms > wall_ms;
   };
   return partition.mayHaveRun(id) && ![...partition.groups.values()].some(stillWaits);
 }
