@@ -35,6 +35,12 @@ export const PATCHES: readonly Patch[] = [
     outdated: 'hold_lease(relay_id uuid) returns',
     replacement: 'hold_lease(relay_id uuid, schema_version integer) returns',
   },
+  {
+    file: 'test/system/postgres/connection_cases.ts',
+    private_name: 'The relay reads a batch with the SQL function next_rows.',
+    outdated: "database, 'next_batch')",
+    replacement: "database, 'phxqueue.next_rows(')",
+  },
 ];
 
 /**

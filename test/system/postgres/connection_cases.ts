@@ -49,10 +49,14 @@ function freezingPool(t: ExecutionContext, database: string, text: string, confi
   const pool = openPool(t, database, { stream, ...config });
   const disconnect = (): void => void frozen[0]?.destroy();
   t.teardown(disconnect);
-  return { pool, disconnect };
+  const untilFrozen = () => until(`a connection has sent ${text}`, () => frozen.length > 0);
+  return { pool, disconnect, untilFrozen };
 }
 
-/** Waits until a session is blocked in sending a reply, and counts its locks on rows, tables and advisory keys. */
+/**
+ * Waits until a session is blocked in sending a reply, and counts its locks on rows, tables and advisory keys. Await
+ * `untilFrozen` first, because a large reply also blocks for a moment on a connection that still reads.
+ */
 async function locksOfBlockedSession(pool: pg.Pool): Promise<number> {
   const blocked = `${SESSIONS} and wait_event = 'ClientWrite'`;
   await until('a reply is blocked', async () => (await countRows(pool, blocked)) > 0);
@@ -151,9 +155,10 @@ export function connectionCases(url: string): void {
     const { database, client, admin, queue } = await setUp(t);
     const insert = `insert into phxqueue.outbox (queue, message) values ($1, json_build_object('body', ${LARGE_TEXT}))`;
     await admin.query(insert, [queue.name]);
-    const { pool, disconnect } = freezingPool(t, database, 'next_batch');
+    const { pool, disconnect, untilFrozen } = freezingPool(t, database, 'phxqueue.next_rows(');
     startRelay(t, pool, client);
     t.teardown(disconnect);
+    await untilFrozen();
     t.is(await locksOfBlockedSession(admin), 0);
   });
 
@@ -162,7 +167,9 @@ export function connectionCases(url: string): void {
     const insert = `insert into phxqueue.follow_ups (message_id, from_queue, group_name, queue, message, expires_at)
       values ('a', $1, 'default', $1, json_build_object('body', ${LARGE_TEXT}), now())`;
     await admin.query(insert, [queue.name]);
-    queue.work(inbox.once(freezingPool(t, database, 'next_follow_ups').pool, () => undefined));
+    const { pool, untilFrozen } = freezingPool(t, database, 'next_follow_ups');
+    queue.work(inbox.once(pool, () => undefined));
+    await untilFrozen();
     t.is(await locksOfBlockedSession(admin), 0);
   });
 
@@ -172,8 +179,9 @@ export function connectionCases(url: string): void {
     const insert = `insert into phxqueue.inbox (message_id, queue, group_name, expires_at, ack)
       values ($1, $2, 'default', 'infinity', json_build_object('result', ${LARGE_TEXT}))`;
     await admin.query(insert, [id, queue.name]);
-    const { pool, disconnect } = freezingPool(t, database, 'set expires_at = expires_at');
+    const { pool, disconnect, untilFrozen } = freezingPool(t, database, 'set expires_at = expires_at');
     const handling = t.throwsAsync(inbox.once(pool, () => undefined)(await receiveOne(queue)));
+    await untilFrozen();
     t.is(await locksOfBlockedSession(admin), 0);
     disconnect();
     await handling;
