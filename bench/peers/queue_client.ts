@@ -5,7 +5,7 @@ import { watchPeerTopology } from '../../src/ts/gateway/process/peer_topology.js
 import { BATCH_MESSAGES_MAX, RECEIVE_WAIT_MS_MAX } from '../../src/ts/protocol/queues/limits.js';
 import { rpcAddressOf } from '../../src/ts/store_client/operator/member_list.js';
 import { QueueClient } from '../../src/ts/store_client/queues/queue_client.js';
-import type { OutgoingMessage, SendResult } from '../../src/ts/store_client/queues/sender.js';
+import type { OutgoingMessage, SendResult } from '../../src/ts/store_client/queues/sending/sender.js';
 import type { Broker, BrokerQueue } from './broker.js';
 
 /** Calls `use` with a client of a running cluster. */

@@ -2,9 +2,9 @@
 import type { LocalCluster } from '../../harness/local_cluster.js';
 import { assert } from '../../src/ts/errors.js';
 import { BATCH_MESSAGES_MAX, LEASE_MS_MAX, RECEIVE_WAIT_MS_MAX } from '../../src/ts/protocol/queues/limits.js';
-import type { GroupCounts } from '../../src/ts/store_client/queues/admin_client.js';
+import type { GroupCounts } from '../../src/ts/store_client/queues/admin/admin_client.js';
 import { QueueClient } from '../../src/ts/store_client/queues/queue_client.js';
-import type { OutgoingMessage } from '../../src/ts/store_client/queues/sender.js';
+import type { OutgoingMessage } from '../../src/ts/store_client/queues/sending/sender.js';
 import { withCleanup } from '../common/cleanup.js';
 import type { Options } from '../common/options.js';
 import { type ItemCount, withProfiledCluster } from '../common/profile.js';

@@ -2,8 +2,8 @@
 import test, { type ExecutionContext } from 'ava';
 import { sleep } from '../../src/ts/common/time/environment.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
-import { QueueConnection } from '../../src/ts/store_client/queues/connection.js';
-import { Readiness, type Wait } from '../../src/ts/store_client/queues/readiness.js';
+import { QueueConnection } from '../../src/ts/store_client/queues/connection/connection.js';
+import { Readiness, type Wait } from '../../src/ts/store_client/queues/receiving/readiness.js';
 import { TOPIC_ID } from '../store/requests.js';
 import { startVirtual } from '../support/virtual_store.js';
 

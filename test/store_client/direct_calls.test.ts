@@ -3,8 +3,8 @@ import { TurnBudget } from '../../src/ts/common/throttling/turn_budget.js';
 import { PROCESS_ENVIRONMENT } from '../../src/ts/common/time/environment.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import { QueueConnection, TIMEOUT_MS } from '../../src/ts/store_client/queues/connection.js';
-import { DirectCalls, type OwnStore } from '../../src/ts/store_client/queues/direct_calls.js';
+import { QueueConnection, TIMEOUT_MS } from '../../src/ts/store_client/queues/connection/connection.js';
+import { DirectCalls, type OwnStore } from '../../src/ts/store_client/queues/connection/direct_calls.js';
 import { like } from '../support/like.js';
 
 const ADDRESS = { ip: '127.0.0.1', port: 1, paxos_port: 1 };

@@ -4,8 +4,8 @@ import { sleep } from '../../src/ts/common/time/environment.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { decode } from '../../src/ts/protocol/messages.js';
 import type { RpcReply } from '../../src/ts/rpc/client/call.js';
-import { partitionOfKey } from '../../src/ts/store_client/queues/partitioning.js';
-import type { ReceivedMessage, ReceiveOptions } from '../../src/ts/store_client/queues/receiver.js';
+import type { ReceivedMessage, ReceiveOptions } from '../../src/ts/store_client/queues/receiving/receiver.js';
+import { partitionOfKey } from '../../src/ts/store_client/queues/sending/partitioning.js';
 import { like } from '../support/like.js';
 import { MIB, startVirtual } from '../support/virtual_store.js';
 

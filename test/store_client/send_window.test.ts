@@ -2,7 +2,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import test from 'ava';
 import { PROCESS_ENVIRONMENT } from '../../src/ts/common/time/environment.js';
 import { SEQUENCE_LIMITS } from '../../src/ts/store/shared/producer_sequences.js';
-import { SendWindow } from '../../src/ts/store_client/queues/send_window.js';
+import { SendWindow } from '../../src/ts/store_client/queues/sending/send_window.js';
 import { like } from '../support/like.js';
 
 /** A window that is exactly as full as a store allows, until `finishOldest` is called. */

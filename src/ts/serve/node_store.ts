@@ -12,7 +12,7 @@ import { CATALOG_STORE, findListedStore } from '../protocol/store_list.js';
 import type { RpcAddress, RpcClient } from '../rpc/client/client.js';
 import type { PartitionCatalog } from '../store/named/local_catalog.js';
 import { type Embedding, startStore } from '../store/store.js';
-import type { OwnStore } from '../store_client/queues/direct_calls.js';
+import type { OwnStore } from '../store_client/queues/connection/direct_calls.js';
 import { nativeAvailable } from '../wal/open.js';
 import type { DataFolder, NodeRecord } from './data_folder.js';
 import { mayBootstrap } from './discovery.js';

@@ -14,8 +14,8 @@ import { RPC_LIMITS_DEFAULT } from '../rpc/limits.js';
 import type { ConfigSource } from '../store/config/configuration.js';
 import { topologyOfMap } from '../store_client/operator/cluster_map.js';
 import { rpcAddressOf } from '../store_client/operator/member_list.js';
-import type { LocalCatalog } from '../store_client/queues/catalog_outage.js';
-import type { Topology } from '../store_client/queues/connection.js';
+import type { LocalCatalog } from '../store_client/queues/catalog/catalog_outage.js';
+import type { Topology } from '../store_client/queues/connection/connection.js';
 import type { NodeSettings } from './options.js';
 
 /** The number of Paxos groups. It is part of a data folder's identity, and so can never change. */

@@ -12,7 +12,7 @@ import { readValuePart, readValues } from '../paxos/storage/records.js';
 import type { Running, Serving } from '../replica/replica_server.js';
 import { RpcClient } from '../rpc/client/client.js';
 import type { StoreTarget } from '../store_client/operator/status.js';
-import type { OwnStore } from '../store_client/queues/direct_calls.js';
+import type { OwnStore } from '../store_client/queues/connection/direct_calls.js';
 import { loadNative } from '../wal/native_binding.js';
 import type { MembersService } from './admin/members.js';
 import type { StoreConfiguration } from './config/configuration.js';

@@ -13,7 +13,7 @@ import type { Identity } from '../paxos/bootstrap/identity.js';
 import { type ProcessOptions, ReplicaServer, type Running } from '../replica/replica_server.js';
 import { configStatus } from '../replica/status.js';
 import type { RpcMethod } from '../rpc/server/server.js';
-import type { OwnStore } from '../store_client/queues/direct_calls.js';
+import type { OwnStore } from '../store_client/queues/connection/direct_calls.js';
 import { MembersService } from './admin/members.js';
 import { OperatorService } from './admin/operator_service.js';
 import { type OpenConfigSource, StoreConfiguration, watchedFiles } from './config/configuration.js';

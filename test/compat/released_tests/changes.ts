@@ -49,4 +49,27 @@ export const PATCHES: readonly Patch[] = [
  *   'src/ts/common/timers.ts': 'src/ts/time/timers.ts',
  *   'clients/python/src/phxqueue/_http.py': 'clients/python/src/phxqueue/_net/http.py',
  */
-export const MOVES: Moves = {};
+export const MOVES: Moves = {
+  'src/ts/store_client/queues/ack_sends.ts': 'src/ts/store_client/queues/settling/ack_sends.ts',
+  'src/ts/store_client/queues/admin_client.ts': 'src/ts/store_client/queues/admin/admin_client.ts',
+  'src/ts/store_client/queues/catalog_client.ts': 'src/ts/store_client/queues/catalog/catalog_client.ts',
+  'src/ts/store_client/queues/change.ts': 'src/ts/store_client/queues/admin/change.ts',
+  'src/ts/store_client/queues/connection.ts': 'src/ts/store_client/queues/connection/connection.ts',
+  'src/ts/store_client/queues/dead_letter_removal.ts': 'src/ts/store_client/queues/admin/dead_letter_removal.ts',
+  'src/ts/store_client/queues/direct_calls.ts': 'src/ts/store_client/queues/connection/direct_calls.ts',
+  'src/ts/store_client/queues/known_placements.ts': 'src/ts/store_client/queues/connection/known_placements.ts',
+  'src/ts/store_client/queues/message_pages.ts': 'src/ts/store_client/queues/inspecting/message_pages.ts',
+  'src/ts/store_client/queues/move_client.ts': 'src/ts/store_client/queues/admin/move_client.ts',
+  'src/ts/store_client/queues/partitioning.ts': 'src/ts/store_client/queues/sending/partitioning.ts',
+  'src/ts/store_client/queues/queue_stats.ts': 'src/ts/store_client/queues/inspecting/queue_stats.ts',
+  'src/ts/store_client/queues/reachability.ts': 'src/ts/store_client/queues/connection/reachability.ts',
+  'src/ts/store_client/queues/readiness.ts': 'src/ts/store_client/queues/receiving/readiness.ts',
+  'src/ts/store_client/queues/receiver.ts': 'src/ts/store_client/queues/receiving/receiver.ts',
+  'src/ts/store_client/queues/send_window.ts': 'src/ts/store_client/queues/sending/send_window.ts',
+  'src/ts/store_client/queues/sender.ts': 'src/ts/store_client/queues/sending/sender.ts',
+  'src/ts/store_client/queues/settler.ts': 'src/ts/store_client/queues/settling/settler.ts',
+  'src/ts/store_client/queues/store_levels.ts': 'src/ts/store_client/queues/connection/store_levels.ts',
+  'src/ts/store_client/queues/store_outages.ts': 'src/ts/store_client/queues/connection/store_outages.ts',
+  'src/ts/store_client/queues/subscription.ts': 'src/ts/store_client/queues/receiving/subscription.ts',
+  'src/ts/store_client/queues/workflow_client.ts': 'src/ts/store_client/queues/workflows/workflow_client.ts',
+};

@@ -4,7 +4,7 @@ import { problemOf } from '../../../src/ts/gateway/api/problem.js';
 import type { Call } from '../../../src/ts/gateway/api/route.js';
 import { ROUTES } from '../../../src/ts/gateway/api/routes.js';
 import { QueueError } from '../../../src/ts/protocol/queues/errors.js';
-import { StoreDownError } from '../../../src/ts/store_client/queues/store_outages.js';
+import { StoreDownError } from '../../../src/ts/store_client/queues/connection/store_outages.js';
 import { like } from '../../support/like.js';
 import { startVirtual } from '../../support/virtual_store.js';
 

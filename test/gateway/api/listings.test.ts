@@ -10,7 +10,7 @@ import { readTotals } from '../../../src/ts/gateway/cluster/totals_reader.js';
 import { probeRoutes, SCRAPES_MAX } from '../../../src/ts/gateway/process/probe_routes.js';
 import { MetricsPage } from '../../../src/ts/ops/metrics_page.js';
 import { PAGE_ITEMS_MAX } from '../../../src/ts/protocol/queues/queue_pages.js';
-import type { NewQueueSettings } from '../../../src/ts/store_client/queues/catalog_client.js';
+import type { NewQueueSettings } from '../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { TOPIC_ID } from '../../store/requests.js';
 import { startVirtual } from '../../support/virtual_store.js';
 import { addKeyedGateway, startStore } from '../auth/fixture.js';

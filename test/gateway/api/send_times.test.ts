@@ -5,7 +5,7 @@ import { ASSUMED_AGE_MS } from '../../../src/ts/protocol/queues/change_stamp.js'
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { connect } from '../../../src/ts/sdk/client.js';
 import { Transport } from '../../../src/ts/sdk/transport/transport.js';
-import type { OwnStore } from '../../../src/ts/store_client/queues/direct_calls.js';
+import type { OwnStore } from '../../../src/ts/store_client/queues/connection/direct_calls.js';
 import { like } from '../../support/like.js';
 import { FaultProxy } from '../../support/proxy.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';

@@ -1,7 +1,7 @@
 /** A send whose body arrives slowly. This file needs a process of its own, because it replaces `performance.now`. */
 import test from 'ava';
 import { Exchange } from '../../../src/ts/gateway/api/exchange.js';
-import { TIMEOUT_MS } from '../../../src/ts/store_client/queues/connection.js';
+import { TIMEOUT_MS } from '../../../src/ts/store_client/queues/connection/connection.js';
 
 test('a slow upload leaves a send all of its time for retries', (t) => {
   let now_ms = 0;

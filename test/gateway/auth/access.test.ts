@@ -8,7 +8,7 @@ import { startGateway } from '../../../src/ts/gateway/gateway.js';
 import { checkRouteRule } from '../../../src/ts/gateway/http/route_rules.js';
 import { complete } from '../../../src/ts/protocol/complete.js';
 import { newSecret, RIGHTS, type Right } from '../../../src/ts/protocol/queues/keys.js';
-import { MoveClient } from '../../../src/ts/store_client/queues/move_client.js';
+import { MoveClient } from '../../../src/ts/store_client/queues/admin/move_client.js';
 import { IS_SOAK } from '../../support/tiers.js';
 import { assertEventually } from '../../support/waiting.js';
 import { HOUR_MS } from '../fixture.js';

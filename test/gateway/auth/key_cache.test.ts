@@ -4,7 +4,7 @@ import test, { type ExecutionContext } from 'ava';
 import { lineLogger, SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { PROCESS_ENVIRONMENT, sleep } from '../../../src/ts/common/time/environment.js';
 import { KEYS_STALE_MS, KeyCache } from '../../../src/ts/gateway/auth/key_cache.js';
-import type { QueueConnection } from '../../../src/ts/store_client/queues/connection.js';
+import type { QueueConnection } from '../../../src/ts/store_client/queues/connection/connection.js';
 import { VirtualClock } from '../../support/virtual_clock.js';
 
 interface PendingCall {

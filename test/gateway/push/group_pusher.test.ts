@@ -12,7 +12,7 @@ import { AddressFilter } from '../../../src/ts/gateway/push/address_filter.js';
 import { GroupPusher, type PusherContext } from '../../../src/ts/gateway/push/group_pusher.js';
 import { PushService } from '../../../src/ts/gateway/push/push_service.js';
 import { decode, encode } from '../../../src/ts/protocol/messages.js';
-import { QueueConnection } from '../../../src/ts/store_client/queues/connection.js';
+import { QueueConnection } from '../../../src/ts/store_client/queues/connection/connection.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
 import { startReceiver } from './fixture.js';
 

@@ -17,7 +17,7 @@ import { StreamSubscription } from '../../../src/ts/gateway/stream/subscription.
 import { encode } from '../../../src/ts/protocol/messages.js';
 import { QueueError, type QueueErrorReason } from '../../../src/ts/protocol/queues/errors.js';
 import { AT_ONCE_HEADERS_MAX } from '../../../src/ts/protocol/queues/many_headers.js';
-import type { SubscriptionOptions } from '../../../src/ts/store_client/queues/subscription.js';
+import type { SubscriptionOptions } from '../../../src/ts/store_client/queues/receiving/subscription.js';
 import { like } from '../../support/like.js';
 
 const BYTES_MAX = 2 ** 30;

@@ -10,7 +10,7 @@ import { HANDLES_MAX } from '../../../src/ts/common/stream/stream_records.js';
 import { Traffic } from '../../../src/ts/gateway/api/traffic.js';
 import { Handles } from '../../../src/ts/gateway/stream/handles.js';
 import { decode, encode } from '../../../src/ts/protocol/messages.js';
-import { CatalogClient } from '../../../src/ts/store_client/queues/catalog_client.js';
+import { CatalogClient } from '../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { open, readyBodies } from '../../sdk/client/fixture.js';
 import { message, sendAll } from '../../store/named/fixture.js';
 import { startMoves } from '../../store/named/moves/fixture.js';

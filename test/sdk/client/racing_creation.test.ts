@@ -3,7 +3,7 @@ import { mock } from 'node:test';
 import test from 'ava';
 import { CatalogMaster } from '../../../src/ts/store/named/master/background/catalog_master.js';
 import { CatalogWriter } from '../../../src/ts/store/named/master/catalog/writer.js';
-import { QueueConnection } from '../../../src/ts/store_client/queues/connection.js';
+import { QueueConnection } from '../../../src/ts/store_client/queues/connection/connection.js';
 import { nodeInProcess } from '../../support/node.js';
 import { gate, newName, open } from './fixture.js';
 

@@ -5,7 +5,7 @@ import { decode } from '../../../src/ts/protocol/messages.js';
 import { hasReason, QueueError, type QueueErrorReason } from '../../../src/ts/protocol/queues/errors.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import type { RpcReply } from '../../../src/ts/rpc/client/call.js';
-import type { CallOptions } from '../../../src/ts/store_client/queues/connection.js';
+import type { CallOptions } from '../../../src/ts/store_client/queues/connection/connection.js';
 import { QueueClient } from '../../../src/ts/store_client/queues/queue_client.js';
 import type { Random } from '../../support/random.js';
 import { WALL_START_MS } from '../replica/faults.js';

@@ -1,8 +1,8 @@
 /** The program of a worker, and the recorded operations on leases. */
 
-import { outOfOrderError } from '../../../src/ts/store_client/queues/ack_sends.js';
-import type { NewLeases, ReceiveOptions } from '../../../src/ts/store_client/queues/receiver.js';
-import type { NackOptions } from '../../../src/ts/store_client/queues/settler.js';
+import type { NewLeases, ReceiveOptions } from '../../../src/ts/store_client/queues/receiving/receiver.js';
+import { outOfOrderError } from '../../../src/ts/store_client/queues/settling/ack_sends.js';
+import type { NackOptions } from '../../../src/ts/store_client/queues/settling/settler.js';
 import type { Client } from './clients.js';
 import { followUpsOf } from './follow_ups.js';
 import { type Delivery, describe, NEVER, type Receive, type Settlement } from './history.js';

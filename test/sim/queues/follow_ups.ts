@@ -1,5 +1,5 @@
 /** The messages that workers send with their acks, and the rules for them. */
-import type { AckSend } from '../../../src/ts/store_client/queues/ack_sends.js';
+import type { AckSend } from '../../../src/ts/store_client/queues/settling/ack_sends.js';
 import type { Client } from './clients.js';
 import type { Survivor } from './drain.js';
 import { type Delivery, describe, type History, NEVER, type Sent, type Stored, scopedKey } from './history.js';

@@ -9,7 +9,7 @@ import type { Recipient } from '../../../src/ts/store/named/master/subscriptions
 import type { NamedQueues } from '../../../src/ts/store/named/named_queues.js';
 import { digestOf, digestText } from '../../../src/ts/store/named/replicated/leases/digests.js';
 import type { LeaseGrant } from '../../../src/ts/store/named/replicated/leases/grant.js';
-import { LostDeliveriesError } from '../../../src/ts/store_client/queues/direct_calls.js';
+import { LostDeliveriesError } from '../../../src/ts/store_client/queues/connection/direct_calls.js';
 import type { World } from '../replica/world.js';
 
 /** Checks the lasting subscriptions of one process. `onOverlap` gets the first request id of one whose leases overlap. */

@@ -1,4 +1,4 @@
-import type { AdminClient, MessagePage } from '../../../src/ts/store_client/queues/admin_client.js';
+import type { AdminClient, MessagePage } from '../../../src/ts/store_client/queues/admin/admin_client.js';
 
 /** Lists all delayed messages of a group. With tiny limits, even a few take several pages. */
 export async function listDelayed(admin: AdminClient, queue: string, group: string): Promise<MessagePage['messages']> {

@@ -9,8 +9,8 @@ import type { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import { isWrongReplica } from '../../../src/ts/rpc/client/master_client.js';
 import type { RpcCaller } from '../../../src/ts/rpc/server/connection.js';
 import type { RpcMethod } from '../../../src/ts/rpc/server/server.js';
-import type { Topology } from '../../../src/ts/store_client/queues/connection.js';
-import type { OwnStore } from '../../../src/ts/store_client/queues/direct_calls.js';
+import type { Topology } from '../../../src/ts/store_client/queues/connection/connection.js';
+import type { OwnStore } from '../../../src/ts/store_client/queues/connection/direct_calls.js';
 import type { Nemesis } from '../replica/nemesis.js';
 import type { World } from '../replica/world.js';
 

@@ -1,7 +1,7 @@
 /** The program of a sender. */
 import { encode } from '../../../src/ts/protocol/messages.js';
 import { CheckedRecord } from '../../../src/ts/protocol/queues/checked_record.js';
-import type { OutgoingMessage, ProducerSequence } from '../../../src/ts/store_client/queues/sender.js';
+import type { OutgoingMessage, ProducerSequence } from '../../../src/ts/store_client/queues/sending/sender.js';
 import type { Client } from './clients.js';
 import type { Sent } from './history.js';
 import { anyQueue, type QueueSpec } from './queues.js';

@@ -13,7 +13,7 @@ import { NamedQueues } from '../../../src/ts/store/named/named_queues.js';
 import { QueueService } from '../../../src/ts/store/named/service.js';
 import { describeFinding } from '../../../src/ts/store/shared/findings.js';
 import { ProposeGate } from '../../../src/ts/store/shared/propose_gate.js';
-import type { OwnStore } from '../../../src/ts/store_client/queues/direct_calls.js';
+import type { OwnStore } from '../../../src/ts/store_client/queues/connection/direct_calls.js';
 import { drawLimits, watchBounds } from '../../store/named/small_limits.js';
 import type { Random } from '../../support/random.js';
 import type { Replica } from '../replica/replica.js';

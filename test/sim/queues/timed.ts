@@ -2,7 +2,7 @@
  * A queue whose retention, delays and `dedup_window_ms` all last far longer than a run. Unless a master believes a
  * wrong clock, none of them ends.
  */
-import type { OutgoingMessage } from '../../../src/ts/store_client/queues/sender.js';
+import type { OutgoingMessage } from '../../../src/ts/store_client/queues/sending/sender.js';
 import { type Client, type Clients, unlessPassing } from './clients.js';
 import type { History } from './history.js';
 

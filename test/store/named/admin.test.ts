@@ -1,6 +1,6 @@
 import test from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
-import type { ListOptions } from '../../../src/ts/store_client/queues/admin_client.js';
+import type { ListOptions } from '../../../src/ts/store_client/queues/admin/admin_client.js';
 import type { QueueClient } from '../../../src/ts/store_client/queues/queue_client.js';
 import { like } from '../../support/like.js';
 import { until } from '../../support/waiting.js';

@@ -1,6 +1,6 @@
 /** The order of a key in a FIFO queue of SQS, when the queue's delay is lowered. */
 import test, { type ExecutionContext } from 'ava';
-import type { OutgoingMessage } from '../../../src/ts/store_client/queues/sender.js';
+import type { OutgoingMessage } from '../../../src/ts/store_client/queues/sending/sender.js';
 import { startVirtual } from '../../support/virtual_store.js';
 import { message, receiptsOf, sendAll } from './fixture.js';
 

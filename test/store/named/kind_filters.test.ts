@@ -2,7 +2,7 @@
 import test from 'ava';
 import { KIND_HEADER } from '../../../src/ts/common/queue_api/message_fields.js';
 import type { QueueError } from '../../../src/ts/protocol/queues/errors.js';
-import type { OutgoingMessage } from '../../../src/ts/store_client/queues/sender.js';
+import type { OutgoingMessage } from '../../../src/ts/store_client/queues/sending/sender.js';
 import { startVirtual } from '../../support/virtual_store.js';
 import { bodiesOf, message, sendAll } from './fixture.js';
 import { startWorkflows } from './workflows/fixture.js';

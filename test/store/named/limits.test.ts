@@ -11,7 +11,7 @@ import {
 } from '../../../src/ts/protocol/queues/limits.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { QueueClient } from '../../../src/ts/store_client/queues/queue_client.js';
-import type { OutgoingMessage } from '../../../src/ts/store_client/queues/sender.js';
+import type { OutgoingMessage } from '../../../src/ts/store_client/queues/sending/sender.js';
 import { like } from '../../support/like.js';
 import { STORE_ID, TOPIC_ID } from '../requests.js';
 import { bodiesOf, message, sendAll, startQueues } from './fixture.js';

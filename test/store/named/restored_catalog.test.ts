@@ -3,7 +3,7 @@ import test, { type ExecutionContext } from 'ava';
 import { mapOfList } from '../../../src/ts/protocol/cluster_map.js';
 import { listOfAddresses } from '../../../src/ts/protocol/member_list.js';
 import { topologyOfMap } from '../../../src/ts/store_client/operator/cluster_map.js';
-import { StoreLevels } from '../../../src/ts/store_client/queues/store_levels.js';
+import { StoreLevels } from '../../../src/ts/store_client/queues/connection/store_levels.js';
 import { like } from '../../support/like.js';
 import { startVirtual } from '../../support/virtual_store.js';
 import { message, sendAll } from './fixture.js';

@@ -5,7 +5,7 @@ import { clockReport } from '../../../src/ts/store/named/clock_report.js';
 import { END_PRECISION_MS } from '../../../src/ts/store/named/replicated/leases/limits.js';
 import { hasFutureTimes } from '../../../src/ts/store/named/replicated/time/future_times.js';
 import { GroupSequences, SEQUENCE_LIMITS } from '../../../src/ts/store/shared/producer_sequences.js';
-import type { NewQueueSettings } from '../../../src/ts/store_client/queues/catalog_client.js';
+import type { NewQueueSettings } from '../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { holdSends, startVirtual } from '../../support/virtual_store.js';
 import { message, receiptsOf, sendAll } from './fixture.js';
 import { startMoves } from './moves/fixture.js';

@@ -1,9 +1,9 @@
 /** The shared setup and assertions of the tests that use named queues on real store processes. */
 import type { ExecutionContext } from 'ava';
 import type { LocalCluster, LocalClusterOptions } from '../../../harness/local_cluster.js';
-import type { Topology } from '../../../src/ts/store_client/queues/connection.js';
+import type { Topology } from '../../../src/ts/store_client/queues/connection/connection.js';
 import { QueueClient } from '../../../src/ts/store_client/queues/queue_client.js';
-import type { OutgoingMessage } from '../../../src/ts/store_client/queues/sender.js';
+import type { OutgoingMessage } from '../../../src/ts/store_client/queues/sending/sender.js';
 import { STORE_ID, TOPIC_ID } from '../../store/requests.js';
 import { like } from '../../support/like.js';
 import { LENIENT_PROPOSE_LIMITS } from '../../support/topic_settings.js';

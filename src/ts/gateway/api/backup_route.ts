@@ -4,7 +4,7 @@ import { errorMessage, PhxError } from '../../errors.js';
 import { RATE_DEFAULT_BYTES_PER_S, RATE_MIN_BYTES_PER_S } from '../../protocol/backup.js';
 import { RpcClient } from '../../rpc/client/client.js';
 import { readStores } from '../../store_client/operator/cluster_map.js';
-import type { Topology } from '../../store_client/queues/connection.js';
+import type { Topology } from '../../store_client/queues/connection/connection.js';
 import { LIST_TIMEOUT_MS } from './cluster_lists.js';
 import { ApiError } from './problem.js';
 import { route } from './route.js';

@@ -22,7 +22,7 @@ import { RetCode } from '../../protocol/ret_code.js';
 import { findListedStore } from '../../protocol/store_list.js';
 import { type RpcAddress, RpcClient } from '../../rpc/client/client.js';
 import { askMember, callJson, rpcAddressOf } from '../../store_client/operator/member_list.js';
-import { stampOf } from '../../store_client/queues/change.js';
+import { stampOf } from '../../store_client/queues/admin/change.js';
 import type { ChangeOptions } from './exchange.js';
 import { ApiError } from './problem.js';
 import type { GatewayContext } from './route.js';

@@ -4,7 +4,7 @@ import { bySetting, type GroupSettingName, OVERRIDABLE_SETTINGS } from '../../co
 import type { GroupEntry, QueueEntry, QueueSettings } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import { DEFAULT_GROUP, fromPatch, settingsOf } from '../../protocol/queues/settings.js';
-import type { CallOptions } from '../../store_client/queues/connection.js';
+import type { CallOptions } from '../../store_client/queues/connection/connection.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import {
   Count,

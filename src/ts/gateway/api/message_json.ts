@@ -10,7 +10,7 @@ import {
   type WithAll,
 } from '../../common/queue_api/message_fields.js';
 import type { MessageHeader } from '../../protocol/messages.js';
-import type { Message } from '../../store_client/queues/receiver.js';
+import type { Message } from '../../store_client/queues/receiving/receiver.js';
 import { Count, FIELD_SCHEMAS, formatInstant, instant, Priority } from './fields.js';
 import { type Static, type TObject, Type } from './schema.js';
 import type { UncheckedMessage } from './send.js';

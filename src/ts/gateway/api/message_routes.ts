@@ -8,10 +8,15 @@ import {
 } from '../../protocol/queues/limits.js';
 import { LISTED_STATES, OUTCOMES } from '../../protocol/queues/methods.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
-import { leaseGroups, removeDeadLetters } from '../../store_client/queues/dead_letter_removal.js';
-import { type ListOptions, type MessagePage, ScanTotals, sizeOfPage } from '../../store_client/queues/message_pages.js';
+import { leaseGroups, removeDeadLetters } from '../../store_client/queues/admin/dead_letter_removal.js';
+import {
+  type ListOptions,
+  type MessagePage,
+  ScanTotals,
+  sizeOfPage,
+} from '../../store_client/queues/inspecting/message_pages.js';
+import type { FoundMessage, MessageSelector } from '../../store_client/queues/inspecting/status_client.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
-import type { FoundMessage, MessageSelector } from '../../store_client/queues/status_client.js';
 import {
   Count,
   duration,

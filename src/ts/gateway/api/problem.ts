@@ -5,7 +5,7 @@ import { HANDLE_CLOSED_STATUS } from '../../common/stream/stream_records.js';
 import { cutToLength } from '../../common/text/error_text.js';
 import { PhxError } from '../../errors.js';
 import { QueueError, type QueueErrorReason } from '../../protocol/queues/errors.js';
-import { StoreDownError } from '../../store_client/queues/store_outages.js';
+import { StoreDownError } from '../../store_client/queues/connection/store_outages.js';
 import { type Static, Type } from './schema.js';
 
 const QUEUE_STATUS: Readonly<Record<QueueErrorReason, number>> = {

@@ -12,8 +12,8 @@ import { formatMessageId } from '../../protocol/queues/ids.js';
 import { checkBatch } from '../../protocol/queues/limits.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { EnqueueError } from '../../store_client/enqueue_error.js';
-import { TIMEOUT_MS } from '../../store_client/queues/connection.js';
-import type { SendResult } from '../../store_client/queues/sender.js';
+import { TIMEOUT_MS } from '../../store_client/queues/connection/connection.js';
+import type { SendResult } from '../../store_client/queues/sending/sender.js';
 import type { ApiMessage } from './send.js';
 
 /** The configuration files that define the pubs. */

@@ -12,7 +12,7 @@ import {
 import type { GroupEntry, QueueEntry, QueueSettings } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import { settingsOf, toStoredKinds } from '../../protocol/queues/settings.js';
-import type { GroupCounts, QueueStats } from '../../store_client/queues/admin_client.js';
+import type { GroupCounts, QueueStats } from '../../store_client/queues/admin/admin_client.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import { Count, formatInstant, instant, Name } from './fields.js';
 import { invalidField, Problem, problemOf } from './problem.js';

@@ -6,10 +6,10 @@ import { BATCH_MESSAGES_MAX, GROUPS_MAX, PARTITIONS_MAX } from '../../protocol/q
 import { placedOutside } from '../../protocol/queues/placement.js';
 import { countFitting } from '../../protocol/queues/queue_pages.js';
 import { settingsOf } from '../../protocol/queues/settings.js';
-import type { NewQueueSettings } from '../../store_client/queues/catalog_client.js';
-import type { CallOptions } from '../../store_client/queues/connection.js';
+import type { NewQueueSettings } from '../../store_client/queues/catalog/catalog_client.js';
+import type { CallOptions } from '../../store_client/queues/connection/connection.js';
+import { emptyStats } from '../../store_client/queues/inspecting/queue_stats.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
-import { emptyStats } from '../../store_client/queues/queue_stats.js';
 import { StoreId } from './cluster_lists.js';
 import { Name, Next, PAGE_QUERY, QueueParams } from './fields.js';
 import { requireRight } from './operation.js';

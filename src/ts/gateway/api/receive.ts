@@ -6,17 +6,17 @@ import { receiptFormatter } from '../../protocol/queues/ids.js';
 import { BATCH_BYTES_MAX } from '../../protocol/queues/limits.js';
 import { hasManyHeaders } from '../../protocol/queues/many_headers.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
-import { byPartition, type JointReply } from '../../store_client/queues/joint_lease.js';
-import type { LeaseNotices } from '../../store_client/queues/lease_watcher.js';
+import { byPartition, type JointReply } from '../../store_client/queues/receiving/joint_lease.js';
+import type { LeaseNotices } from '../../store_client/queues/receiving/lease_watcher.js';
 import {
   type Leases,
   type Message,
   type ReceivedMessage,
   type ReceiveOptions,
   readLeases,
-} from '../../store_client/queues/receiver.js';
-import { noneIfAborted } from '../../store_client/queues/subscription.js';
-import type { WorkerName } from '../../store_client/queues/worker_reporter.js';
+} from '../../store_client/queues/receiving/receiver.js';
+import { noneIfAborted } from '../../store_client/queues/receiving/subscription.js';
+import type { WorkerName } from '../../store_client/queues/receiving/worker_reporter.js';
 import { requireGroup, requireReceipts } from './group_rights.js';
 import type { OperationCall } from './operation.js';
 

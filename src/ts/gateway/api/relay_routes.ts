@@ -2,7 +2,7 @@
 
 import { RELAY_ID_PATTERN, RELAY_STATES, REPORT_LIMITS } from '../../common/queue_api/restore_hold.js';
 import type { RelayEntry } from '../../protocol/messages.js';
-import type { ClusterRestore } from '../../store_client/queues/restore_client.js';
+import type { ClusterRestore } from '../../store_client/queues/admin/restore_client.js';
 import { formatInstant, instant } from './fields.js';
 import { type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';

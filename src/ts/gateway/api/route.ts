@@ -7,7 +7,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Logger } from '../../common/diagnostics/logger.js';
 import type { TlsSettings } from '../../common/net/tls_settings.js';
-import type { Topology } from '../../store_client/queues/connection.js';
+import type { Topology } from '../../store_client/queues/connection/connection.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import type { ClusterClock } from '../cluster_clock.js';
 import type { Caller, OperationCall, Right } from './operation.js';

@@ -13,8 +13,8 @@ import {
   type ProducerSequence,
   type SendResult,
   toResults,
-} from '../../store_client/queues/sender.js';
-import type { SourceSequence } from '../../store_client/queues/source_client.js';
+} from '../../store_client/queues/sending/sender.js';
+import type { SourceSequence } from '../../store_client/queues/sending/source_client.js';
 import type { ClusterClock } from '../cluster_clock.js';
 import type { Exchange } from './exchange.js';
 import type { OperationCall } from './operation.js';

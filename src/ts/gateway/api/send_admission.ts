@@ -5,7 +5,7 @@
 import { CongestionWindow, type Flight } from '../../common/throttling/congestion_window.js';
 import { DrainRate } from '../../common/throttling/drain_rate.js';
 import type { Environment } from '../../common/time/environment.js';
-import { TIMEOUT_MS, type WaitingCaller } from '../../store_client/queues/connection.js';
+import { TIMEOUT_MS, type WaitingCaller } from '../../store_client/queues/connection/connection.js';
 
 /** A queue has about as many bytes in flight as its stores confirm in this time. */
 const TARGET_MS = 250;

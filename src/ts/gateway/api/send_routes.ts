@@ -4,7 +4,7 @@ import { readField } from '../../common/queue_api/message_check.js';
 import { FIELD_NAMES } from '../../common/queue_api/message_fields.js';
 import { ACK_SENDS_MAX, BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../protocol/queues/limits.js';
 import { SEND_VERDICTS } from '../../protocol/queues/verdicts.js';
-import type { SendResult } from '../../store_client/queues/sender.js';
+import type { SendResult } from '../../store_client/queues/sending/sender.js';
 import type { ClusterClock } from '../cluster_clock.js';
 import { batchReply, FIELD_SCHEMAS, Name, parseInstant, QueueParams, shortText } from './fields.js';
 import { fromJson } from './message_json.js';

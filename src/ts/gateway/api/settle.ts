@@ -1,7 +1,7 @@
 /** The operations that settle and extend leases. They take and return decoded values. */
 import { checkBatch, RESULT_BYTES_MAX } from '../../protocol/queues/limits.js';
-import type { AckSend } from '../../store_client/queues/ack_sends.js';
-import type { AckResult, SettleResults, Settler } from '../../store_client/queues/settler.js';
+import type { AckSend } from '../../store_client/queues/settling/ack_sends.js';
+import type { AckResult, SettleResults, Settler } from '../../store_client/queues/settling/settler.js';
 import { requireReceipts } from './group_rights.js';
 import type { OperationCall } from './operation.js';
 import { ApiError } from './problem.js';

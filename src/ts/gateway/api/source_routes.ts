@@ -1,7 +1,7 @@
 /** The routes that show and forget durable sources, and tell a source's sender which cluster it has reached. */
 import { QueueError } from '../../protocol/queues/errors.js';
 import { formatClusterId } from '../../protocol/queues/ids.js';
-import type { SourceState } from '../../store_client/queues/source_client.js';
+import type { SourceState } from '../../store_client/queues/sending/source_client.js';
 import { CONTROL_ROUTE } from './control_route.js';
 import { Count, Name, QueueParams, shortText } from './fields.js';
 import { invalidField } from './problem.js';

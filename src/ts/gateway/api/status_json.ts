@@ -2,7 +2,7 @@
 import type { JournalDetails } from '../../protocol/messages.js';
 import { LISTED_STATES, OUTCOMES } from '../../protocol/queues/methods.js';
 import { entryValue } from '../../protocol/queues/workflows.js';
-import type { MessageStatus } from '../../store_client/queues/message_pages.js';
+import type { MessageStatus } from '../../store_client/queues/inspecting/message_pages.js';
 import { Count, formatInstant, instant } from './fields.js';
 import { Parent } from './message_json.js';
 import { RESULT_FIELDS, resultJson } from './result_json.js';

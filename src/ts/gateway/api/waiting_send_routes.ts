@@ -1,6 +1,6 @@
 /** The routes that show and drop the messages that wait in one queue for another. */
 import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
-import type { WaitingSend } from '../../store_client/queues/waiting_send_client.js';
+import type { WaitingSend } from '../../store_client/queues/sending/waiting_send_client.js';
 import { Count, instant, Name, Next, PAGE_QUERY, QueueParams } from './fields.js';
 import { MESSAGE_FIELDS, messageJson } from './message_json.js';
 import { invalidField } from './problem.js';

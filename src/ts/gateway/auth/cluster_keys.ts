@@ -6,7 +6,7 @@ import type { KeyEntry } from '../../protocol/messages.js';
 import { hasReason } from '../../protocol/queues/errors.js';
 import { isSecret, SECRET_RULE, stateOfKey } from '../../protocol/queues/keys.js';
 import type { RpcClient } from '../../rpc/client/client.js';
-import { QueueConnection, type Topology } from '../../store_client/queues/connection.js';
+import { QueueConnection, type Topology } from '../../store_client/queues/connection/connection.js';
 import { ApiError } from '../api/problem.js';
 import { ClusterClock } from '../cluster_clock.js';
 import { type KeyOptions, offerFirstKey } from './first_key.js';

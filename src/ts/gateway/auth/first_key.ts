@@ -5,7 +5,7 @@ import { readPrivateFile, writePrivateFile } from '../../common/files/private_fi
 import type { Environment } from '../../common/time/environment.js';
 import { PhxError } from '../../errors.js';
 import { ADMIN_GRANTS, digestOf, keyIdOf, newSecret, stateOfKey } from '../../protocol/queues/keys.js';
-import type { QueueConnection } from '../../store_client/queues/connection.js';
+import type { QueueConnection } from '../../store_client/queues/connection/connection.js';
 import type { KeyCache } from './key_cache.js';
 
 /** Whether a gateway needs API keys, and where the cluster's first key comes from. */

@@ -4,7 +4,7 @@ import { errorMessage } from '../../errors.js';
 import type { KeyEntry } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import { KEY_WATCH_MS_MAX } from '../../protocol/queues/keys.js';
-import type { QueueConnection } from '../../store_client/queues/connection.js';
+import type { QueueConnection } from '../../store_client/queues/connection/connection.js';
 import type { ClusterClock } from '../cluster_clock.js';
 
 /** By default, a gateway stops using its keys this long after the catalog's master last confirmed them. */

@@ -1,6 +1,6 @@
 import type { Client } from '../../store_client/operator/replica_call.js';
 import type { StoreTarget } from '../../store_client/operator/status.js';
-import type { Topology } from '../../store_client/queues/connection.js';
+import type { Topology } from '../../store_client/queues/connection/connection.js';
 
 /** How long a replica may take to report its status or its counts before it counts as unreachable. */
 export const REPORT_TIMEOUT_MS = 2_000;

@@ -12,7 +12,7 @@ import {
   LateAttemptError,
 } from '../../protocol/queues/change_stamp.js';
 import { QueueError } from '../../protocol/queues/errors.js';
-import type { Change } from '../../store_client/queues/change.js';
+import type { Change } from '../../store_client/queues/admin/change.js';
 import type { AttemptTimes, ChangeOptions } from '../api/exchange.js';
 import { ApiError } from '../api/problem.js';
 import { Type } from '../api/schema.js';

@@ -5,8 +5,8 @@
 import type { Registry } from 'prom-client';
 import { type Logger, SILENT_LOGGER } from '../../common/diagnostics/logger.js';
 import type { Condition } from '../../ops/admin.js';
-import type { Topology } from '../../store_client/queues/connection.js';
-import type { OwnStore } from '../../store_client/queues/direct_calls.js';
+import type { Topology } from '../../store_client/queues/connection/connection.js';
+import type { OwnStore } from '../../store_client/queues/connection/direct_calls.js';
 import { warnOfOpenStores } from './exposure.js';
 import { type FileSettings, watchFileTopology } from './file_topology.js';
 import { type GatewaySettings, startHostedGateway } from './hosted_gateway.js';

@@ -2,7 +2,7 @@ import type { Logger } from '../../common/diagnostics/logger.js';
 import { isLoopback, isSocketPath } from '../../common/net/address.js';
 import { refusesPlainText, type TlsSettings } from '../../common/net/tls_settings.js';
 import { SettingsError } from '../../errors.js';
-import type { Topology } from '../../store_client/queues/connection.js';
+import type { Topology } from '../../store_client/queues/connection/connection.js';
 import type { ClusterKeys } from '../auth/cluster_keys.js';
 import type { KeyOptions } from '../auth/first_key.js';
 

@@ -3,7 +3,7 @@ import type { Logger } from '../../common/diagnostics/logger.js';
 import { type GlobalConfig, loadGlobalConfig, type TopicFiles } from '../../config/global_config.js';
 import { configError } from '../../config/report.js';
 import { ConfigWatch } from '../../config/watch.js';
-import type { Topology } from '../../store_client/queues/connection.js';
+import type { Topology } from '../../store_client/queues/connection/connection.js';
 import type { PubFiles } from '../api/pub_sender.js';
 
 /** Selects a topic. Paths are relative to the working directory. */

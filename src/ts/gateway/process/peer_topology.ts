@@ -7,7 +7,7 @@ import { RpcClient } from '../../rpc/client/client.js';
 import { topologyOfMap, topologyOfNodes } from '../../store_client/operator/cluster_map.js';
 import { askMember } from '../../store_client/operator/member_list.js';
 import { formatAddress } from '../../store_client/operator/replica_call.js';
-import type { Topology } from '../../store_client/queues/connection.js';
+import type { Topology } from '../../store_client/queues/connection/connection.js';
 import { REPORT_TIMEOUT_MS } from '../cluster/stores.js';
 
 const POLL_MS = 2_000;

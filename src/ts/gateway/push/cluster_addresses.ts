@@ -4,7 +4,7 @@ import { networkInterfaces } from 'node:os';
 import { isSocketPath } from '../../common/net/address.js';
 import { pause } from '../../common/time/backoff.js';
 import type { GatewayEndpoint } from '../../protocol/messages.js';
-import type { Topology } from '../../store_client/queues/connection.js';
+import type { Topology } from '../../store_client/queues/connection/connection.js';
 import type { AddressRules } from './address_filter.js';
 
 /** How long an address or port still counts after it was last seen. A new master first knows only some gateways. */

@@ -11,7 +11,7 @@ import { assert, errorStack, PhxError } from '../../errors.js';
 import type { ClaimPushesResponse } from '../../protocol/messages.js';
 import { groupKey, PUSH_CLAIM_MS } from '../../protocol/queues/push.js';
 import { RpcClient } from '../../rpc/client/client.js';
-import { QueueConnection } from '../../store_client/queues/connection.js';
+import { QueueConnection } from '../../store_client/queues/connection/connection.js';
 import type { GatewayContext } from '../api/route.js';
 import type { Gateway, GatewayPlugin } from '../gateway.js';
 import { AddressFilter, checkAllowList } from './address_filter.js';

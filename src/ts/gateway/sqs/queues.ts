@@ -6,8 +6,8 @@ import type { QueueEntry, QueueSettings, Tag } from '../../protocol/messages.js'
 import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
 import { SQS_TAG, settingsOf } from '../../protocol/queues/settings.js';
-import type { CatalogClient } from '../../store_client/queues/catalog_client.js';
-import type { CallOptions } from '../../store_client/queues/connection.js';
+import type { CatalogClient } from '../../store_client/queues/catalog/catalog_client.js';
+import type { CallOptions } from '../../store_client/queues/connection/connection.js';
 
 /** How long a gateway sends and receives with attributes that another gateway may have changed. */
 const FRESH_MS = 1_000;

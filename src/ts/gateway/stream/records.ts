@@ -13,9 +13,9 @@ import { BATCH_MESSAGES_MAX, DEFAULT_PRIORITY, QUEUE_ERRORS } from '../../protoc
 import { encodesManyHeaders } from '../../protocol/queues/many_headers.js';
 import { fieldsOf } from '../../protocol/queues/message_fields.js';
 import { SettleAction } from '../../protocol/queues/methods.js';
-import { mayBeStale } from '../../store_client/queues/catalog_client.js';
-import type { PartitionOutcome } from '../../store_client/queues/sender.js';
-import type { SettleResults } from '../../store_client/queues/settler.js';
+import { mayBeStale } from '../../store_client/queues/catalog/catalog_client.js';
+import type { PartitionOutcome } from '../../store_client/queues/sending/sender.js';
+import type { SettleResults } from '../../store_client/queues/settling/settler.js';
 import { VALUE_BYTES } from '../api/json_body.js';
 import type { OperationCall } from '../api/operation.js';
 import { ApiError, invalidField, type Problem, problemOf } from '../api/problem.js';

@@ -11,7 +11,7 @@ import {
   type MastershipSettings,
   mastershipRules,
 } from '../../replica/leadership/preferred_leader.js';
-import type { Topology } from '../../store_client/queues/connection.js';
+import type { Topology } from '../../store_client/queues/connection/connection.js';
 import { ConfiguredView } from './configured_view.js';
 import { checkpointOptions } from './paxos_options.js';
 import { type QueueView, queueView } from './queue_view.js';

@@ -2,7 +2,7 @@ import type { TopicFiles } from '../../config/global_config.js';
 import { servesPub } from '../../config/topic.js';
 import type { PartitionAddress } from '../../protocol/messages.js';
 import { isValidName, pubIdOfName } from '../../protocol/queues/settings.js';
-import type { Topology } from '../../store_client/queues/connection.js';
+import type { Topology } from '../../store_client/queues/connection/connection.js';
 import type { StoreView } from './store_view.js';
 
 /** A pub from the files, as the catalog shows it. */

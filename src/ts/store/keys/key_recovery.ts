@@ -14,7 +14,7 @@ import { readPrivateFile, writePrivateFile } from '../../common/files/private_fi
 import { every } from '../../common/time/periodic.js';
 import { errorMessage, PhxError } from '../../errors.js';
 import { ADMIN_GRANTS, digestOf, keyIdOf, newSecret } from '../../protocol/queues/keys.js';
-import type { QueueConnection } from '../../store_client/queues/connection.js';
+import type { QueueConnection } from '../../store_client/queues/connection/connection.js';
 
 /** Holds "phxqueue key request 1", a space, and the digest in hexadecimal. */
 export const REQUEST_FILE = 'key-request';

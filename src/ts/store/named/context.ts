@@ -18,7 +18,7 @@ import { RetCode } from '../../protocol/ret_code.js';
 import { GroupClock } from '../../replica/group_clock.js';
 import { checkMaster, proposalRefusal, type Refusal, refusal } from '../../replica/leadership/mastership.js';
 import type { RpcClient } from '../../rpc/client/client.js';
-import type { OwnStore } from '../../store_client/queues/direct_calls.js';
+import type { OwnStore } from '../../store_client/queues/connection/direct_calls.js';
 import type { QueueView } from '../config/queue_view.js';
 import type { Findings } from '../shared/findings.js';
 import { groupOfQueue } from '../shared/paxos_group.js';

@@ -2,7 +2,7 @@
 import type { Environment } from '../../common/time/environment.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { placementAt } from '../../protocol/queues/placement.js';
-import type { LocalCatalog } from '../../store_client/queues/catalog_outage.js';
+import type { LocalCatalog } from '../../store_client/queues/catalog/catalog_outage.js';
 import type { Partition } from './replicated/leases/partition.js';
 import type { GroupPartitions } from './replicated/leases/state.js';
 

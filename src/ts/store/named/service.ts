@@ -40,7 +40,7 @@ import type {
   MasterRecipient,
   MasterSubscription,
   OwnStore,
-} from '../../store_client/queues/direct_calls.js';
+} from '../../store_client/queues/connection/direct_calls.js';
 import { RefusalError } from './context.js';
 import { reserveReply } from './master/methods/reply_room.js';
 import { checkRequestSize, DECODED_HEADER_BYTES } from './master/methods/request_size.js';

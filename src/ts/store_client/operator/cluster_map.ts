@@ -4,7 +4,7 @@ import { SERVE_IDS } from '../../protocol/member_list.js';
 import type { Addr } from '../../protocol/messages.js';
 import { CATALOG_STORE, type CurrentStores, removedStores, type StoresReply } from '../../protocol/store_list.js';
 import type { RpcAddress, RpcClient } from '../../rpc/client/client.js';
-import type { Topology } from '../queues/connection.js';
+import type { Topology } from '../queues/connection/connection.js';
 import { callJson, rpcAddressOf } from './member_list.js';
 
 /**

@@ -5,7 +5,7 @@
  */
 
 import { hasReason } from '../../../../src/ts/protocol/queues/errors.js';
-import type { NewSignal } from '../../../../src/ts/store_client/queues/workflow_client.js';
+import type { NewSignal } from '../../../../src/ts/store_client/queues/workflows/workflow_client.js';
 import type { Random } from '../../../support/random.js';
 import { unlessPassing } from '../clients.js';
 import { listDelayed } from '../pages.js';

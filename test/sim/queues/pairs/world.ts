@@ -7,7 +7,7 @@ import { decode } from '../../../../src/ts/protocol/messages.js';
 import { MASTER_LIMITS } from '../../../../src/ts/store/named/master/limits.js';
 import { NamedQueues } from '../../../../src/ts/store/named/named_queues.js';
 import type { QueueClient } from '../../../../src/ts/store_client/queues/queue_client.js';
-import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sender.js';
+import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sending/sender.js';
 import { drawLimits, FIRST_SMALL_SEED, watchBounds } from '../../../store/named/small_limits.js';
 import { generatorsOf, type Random } from '../../../support/random.js';
 import { VirtualCluster, type VirtualStore } from '../../../support/virtual_store.js';

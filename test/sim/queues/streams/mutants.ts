@@ -6,7 +6,11 @@ export const STREAM_MUTANTS: readonly PlantedMutant[] = [
     name: 'a channel keeps the leases that it cannot deliver',
     violation: /abandoned channel lease:/,
     changes: [
-      { file: 'store_client/queues/channels.js', from: 'this.#host.receiver.release(leases)', to: 'Promise.resolve()' },
+      {
+        file: 'store_client/queues/receiving/channels.js',
+        from: 'this.#host.receiver.release(leases)',
+        to: 'Promise.resolve()',
+      },
     ],
   },
   {

@@ -4,7 +4,7 @@
  */
 
 import type { Partition } from '../../../../src/ts/store/named/replicated/leases/partition.js';
-import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
+import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import type { Random } from '../../../support/random.js';
 import { unlessPassing } from '../clients.js';
 import { listDelayed } from '../pages.js';

@@ -1,5 +1,5 @@
 /** The queues of the simulated workflows, and the steps that follow from the body of a message. */
-import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sender.js';
+import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sending/sender.js';
 import { Random } from '../../../support/random.js';
 
 /** Operators only abort and redrive the messages of this queue, so every rule applies to it in full. */

@@ -2,9 +2,9 @@
 import test, { type ExecutionContext } from 'ava';
 import { FEATURE_LEVEL_MAX, levelOf } from '../../../../src/ts/common/queue_api/feature_levels.js';
 import { QueueError } from '../../../../src/ts/protocol/queues/errors.js';
-import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
-import type { CallOptions } from '../../../../src/ts/store_client/queues/connection.js';
-import { removeDeadLetters } from '../../../../src/ts/store_client/queues/dead_letter_removal.js';
+import { removeDeadLetters } from '../../../../src/ts/store_client/queues/admin/dead_letter_removal.js';
+import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
+import type { CallOptions } from '../../../../src/ts/store_client/queues/connection/connection.js';
 import { like } from '../../../support/like.js';
 import { startVirtual } from '../../../support/virtual_store.js';
 import { message, receiptsOf, receiveAll, sendAll } from '../fixture.js';

@@ -4,7 +4,7 @@ import test from 'ava';
 import { levelOf } from '../../../../src/ts/common/queue_api/feature_levels.js';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { digestOf, keyIdOf } from '../../../../src/ts/protocol/queues/keys.js';
-import type { CallOptions } from '../../../../src/ts/store_client/queues/connection.js';
+import type { CallOptions } from '../../../../src/ts/store_client/queues/connection/connection.js';
 import type { QueueClient } from '../../../../src/ts/store_client/queues/queue_client.js';
 import { like } from '../../../support/like.js';
 import { start } from './records_setup.js';

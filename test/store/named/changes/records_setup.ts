@@ -2,7 +2,7 @@
 import type { ExecutionContext } from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
 import type { RpcClient } from '../../../../src/ts/rpc/client/client.js';
-import { QueueConnection } from '../../../../src/ts/store_client/queues/connection.js';
+import { QueueConnection } from '../../../../src/ts/store_client/queues/connection/connection.js';
 import { QueueClient } from '../../../../src/ts/store_client/queues/queue_client.js';
 import { startVirtual } from '../../../support/virtual_store.js';
 import { TOPIC_ID } from '../../requests.js';

@@ -2,10 +2,10 @@
 import { sleep } from '../../../../src/ts/common/time/environment.js';
 import type { QueueEntry } from '../../../../src/ts/protocol/messages.js';
 import { hasReason, QueueError } from '../../../../src/ts/protocol/queues/errors.js';
-import type { CallOptions } from '../../../../src/ts/store_client/queues/connection.js';
-import { partitionOfKey } from '../../../../src/ts/store_client/queues/partitioning.js';
-import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiver.js';
-import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sender.js';
+import type { CallOptions } from '../../../../src/ts/store_client/queues/connection/connection.js';
+import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiving/receiver.js';
+import { partitionOfKey } from '../../../../src/ts/store_client/queues/sending/partitioning.js';
+import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sending/sender.js';
 import { bodiesOf, message, receiptsOf } from '../fixture.js';
 import { type Entry, takeCensus } from './census.js';
 import { SteppedCluster } from './stepped_cluster.js';

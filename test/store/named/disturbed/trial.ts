@@ -4,7 +4,7 @@
  */
 import { sleep } from '../../../../src/ts/common/time/environment.js';
 import { hasReason } from '../../../../src/ts/protocol/queues/errors.js';
-import type { CallOptions } from '../../../../src/ts/store_client/queues/connection.js';
+import type { CallOptions } from '../../../../src/ts/store_client/queues/connection/connection.js';
 import { catalogProblems, type Entry } from './census.js';
 import { Scene } from './scene.js';
 import type { Step } from './stepped_cluster.js';

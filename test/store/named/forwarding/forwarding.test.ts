@@ -1,10 +1,10 @@
 /** Acks with sends from their client to their targets, on two stores in virtual time. */
 import test, { type ExecutionContext } from 'ava';
 import { ACK_SENDS_MAX, WAITING_SEND_LIMITS } from '../../../../src/ts/protocol/queues/limits.js';
-import type { AckSend } from '../../../../src/ts/store_client/queues/ack_sends.js';
-import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
-import { partitionOfKey } from '../../../../src/ts/store_client/queues/partitioning.js';
-import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sender.js';
+import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
+import { partitionOfKey } from '../../../../src/ts/store_client/queues/sending/partitioning.js';
+import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sending/sender.js';
+import type { AckSend } from '../../../../src/ts/store_client/queues/settling/ack_sends.js';
 import { like } from '../../../support/like.js';
 import { countSends, GARBAGE_BYTES_MIN, holdSends, startVirtual } from '../../../support/virtual_store.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from '../fixture.js';

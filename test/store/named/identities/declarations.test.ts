@@ -1,6 +1,6 @@
 /** No message with stable keys reaches a receiver that has not declared `stable_keys`. */
 import test from 'ava';
-import { partitionOfKey } from '../../../../src/ts/store_client/queues/partitioning.js';
+import { partitionOfKey } from '../../../../src/ts/store_client/queues/sending/partitioning.js';
 import { gate } from '../../../sdk/client/fixture.js';
 import { like } from '../../../support/like.js';
 import { bodiesOf, message } from '../fixture.js';

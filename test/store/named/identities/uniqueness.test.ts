@@ -4,7 +4,7 @@
  * header, or in the reason of a death.
  */
 import test, { type ExecutionContext } from 'ava';
-import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sender.js';
+import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sending/sender.js';
 import { Random } from '../../../support/random.js';
 import { fc } from '../../../support/seeded.js';
 import { IS_SOAK } from '../../../support/tiers.js';

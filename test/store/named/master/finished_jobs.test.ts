@@ -1,7 +1,7 @@
 /** What a master answers about finished, replaced and returned messages. The stores run in virtual time. */
 import test, { type ExecutionContext } from 'ava';
-import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
-import type { ListOptions } from '../../../../src/ts/store_client/queues/message_pages.js';
+import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
+import type { ListOptions } from '../../../../src/ts/store_client/queues/inspecting/message_pages.js';
 import type { QueueClient } from '../../../../src/ts/store_client/queues/queue_client.js';
 import { like } from '../../../support/like.js';
 import { MIB, startVirtual } from '../../../support/virtual_store.js';

@@ -11,8 +11,8 @@ import {
 import { RetCode, retCodeName } from '../../../../src/ts/protocol/ret_code.js';
 import { SingleCaller } from '../../../../src/ts/rpc/server/direct_caller.js';
 import type { QueueService } from '../../../../src/ts/store/named/service.js';
-import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
-import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sender.js';
+import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
+import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sending/sender.js';
 import { startVirtual } from '../../../support/virtual_store.js';
 import { TOPIC_ID } from '../../requests.js';
 import { message, sendAll } from '../fixture.js';

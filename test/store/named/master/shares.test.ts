@@ -2,8 +2,8 @@
 import test, { type ExecutionContext } from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { planShares } from '../../../../src/ts/store/named/master/shares/plan.js';
-import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
-import { partitionOfKey } from '../../../../src/ts/store_client/queues/partitioning.js';
+import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
+import { partitionOfKey } from '../../../../src/ts/store_client/queues/sending/partitioning.js';
 import { like } from '../../../support/like.js';
 import { fc } from '../../../support/seeded.js';
 import { startVirtual } from '../../../support/virtual_store.js';

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
 import { targetOf } from '../../../../src/ts/store/named/context.js';
-import { KnownPlacements } from '../../../../src/ts/store_client/queues/known_placements.js';
+import { KnownPlacements } from '../../../../src/ts/store_client/queues/connection/known_placements.js';
 import { like } from '../../../support/like.js';
 import { message, sendAll } from '../fixture.js';
 import { startMoves } from './fixture.js';

@@ -2,7 +2,7 @@
 import type { ExecutionContext } from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { decode } from '../../../../src/ts/protocol/messages.js';
-import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
+import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { startVirtual, type VirtualStore } from '../../../support/virtual_store.js';
 import { message, receiptsOf, sendAll } from '../fixture.js';
 

@@ -4,7 +4,7 @@ import { PhxError } from '../../../../src/ts/errors.js';
 import type { QueueSettings } from '../../../../src/ts/protocol/messages.js';
 import { targetOf } from '../../../../src/ts/store/named/context.js';
 import { CATCH_UP_RUNS_MAX } from '../../../../src/ts/store/named/master/schedules/plan.js';
-import { partitionOfKey } from '../../../../src/ts/store_client/queues/partitioning.js';
+import { partitionOfKey } from '../../../../src/ts/store_client/queues/sending/partitioning.js';
 import { like } from '../../../support/like.js';
 import { startVirtual } from '../../../support/virtual_store.js';
 import { message, receiptsOf, sendAll } from '../fixture.js';

@@ -2,9 +2,9 @@
 import type { ExecutionContext } from 'ava';
 import type { Init, SourceRow } from '../../../../src/ts/protocol/messages.js';
 import { Verdict, type VerdictName } from '../../../../src/ts/protocol/queues/verdicts.js';
-import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
-import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sender.js';
-import type { SourceControl } from '../../../../src/ts/store_client/queues/source_controls.js';
+import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
+import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sending/sender.js';
+import type { SourceControl } from '../../../../src/ts/store_client/queues/sending/source_controls.js';
 import { bodiesOf, message } from '../fixture.js';
 import { startWorkflows } from '../workflows/fixture.js';
 

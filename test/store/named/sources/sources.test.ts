@@ -1,8 +1,8 @@
 import test, { type ExecutionContext } from 'ava';
 import { SOURCES_MAX } from '../../../../src/ts/protocol/queues/limits.js';
-import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
-import { partitionOfKey } from '../../../../src/ts/store_client/queues/partitioning.js';
-import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sender.js';
+import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
+import { partitionOfKey } from '../../../../src/ts/store_client/queues/sending/partitioning.js';
+import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sending/sender.js';
 import { like } from '../../../support/like.js';
 import { startVirtual } from '../../../support/virtual_store.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from '../fixture.js';

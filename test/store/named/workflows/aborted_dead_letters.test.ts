@@ -1,6 +1,6 @@
 /** An abort reaches a dead letter, and outlasts a redrive. */
 import test, { type ExecutionContext } from 'ava';
-import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
+import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { like } from '../../../support/like.js';
 import { startWorkflows } from './fixture.js';
 

@@ -2,9 +2,9 @@
 import type { ExecutionContext } from 'ava';
 import { decode, type JournalEntry } from '../../../../src/ts/protocol/messages.js';
 import { EntryKind, entryValue, STEP_KINDS } from '../../../../src/ts/protocol/queues/workflows.js';
-import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
-import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiver.js';
-import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sender.js';
+import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
+import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiving/receiver.js';
+import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sending/sender.js';
 import type {
   ChildSelection,
   Continuation,
@@ -12,7 +12,7 @@ import type {
   SpawnPart,
   StepFailure,
   Wait,
-} from '../../../../src/ts/store_client/queues/workflow_client.js';
+} from '../../../../src/ts/store_client/queues/workflows/workflow_client.js';
 import { startVirtual } from '../../../support/virtual_store.js';
 import { message, sendAll } from '../fixture.js';
 

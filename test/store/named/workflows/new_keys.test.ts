@@ -1,11 +1,11 @@
 /** Replays and redrives of a queue with `stable_keys`, through the masters: across queues, restarts, moves and restores. */
 
 import test, { type ExecutionContext } from 'ava';
-import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
 import {
   type DeadLetterRemoval,
   removeDeadLetters,
-} from '../../../../src/ts/store_client/queues/dead_letter_removal.js';
+} from '../../../../src/ts/store_client/queues/admin/dead_letter_removal.js';
+import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { like } from '../../../support/like.js';
 import { HOUR_MS, joined, startWorkflows } from './fixture.js';
 

@@ -4,8 +4,8 @@ import { commandsIn } from '../../../../src/ts/paxos/driver/recovery.js';
 import { TwoCutMachine } from '../../../../src/ts/store/backup/two_cuts.js';
 import { SIGNAL_READS_KEPT } from '../../../../src/ts/store/named/replicated/workflows/signal_reads.js';
 import { stateOfSignal } from '../../../../src/ts/store/named/replicated/workflows/watched_signals.js';
-import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
-import type { CallOptions } from '../../../../src/ts/store_client/queues/connection.js';
+import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
+import type { CallOptions } from '../../../../src/ts/store_client/queues/connection/connection.js';
 import { startWorkflows } from './fixture.js';
 
 const WAIT_MS = 20_000;

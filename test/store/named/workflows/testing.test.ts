@@ -1,6 +1,6 @@
 /** The wait for idle queues and the skipping of waits, on two stores in virtual time. */
 import test from 'ava';
-import type { Change } from '../../../../src/ts/store_client/queues/change.js';
+import type { Change } from '../../../../src/ts/store_client/queues/admin/change.js';
 import { like } from '../../../support/like.js';
 import { message, sendAll } from '../fixture.js';
 import { HOUR_MS, SUSPENDED, startWorkflows } from './fixture.js';

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { SEQUENCE_LIMITS } from '../../../../../src/ts/store/shared/producer_sequences.js';
-import { QueueConnection } from '../../../../../src/ts/store_client/queues/connection.js';
+import { QueueConnection } from '../../../../../src/ts/store_client/queues/connection/connection.js';
 import { like } from '../../../../support/like.js';
 import { startVirtual } from '../../../../support/virtual_store.js';
 import { TOPIC_ID } from '../../../requests.js';

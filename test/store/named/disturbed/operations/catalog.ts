@@ -1,7 +1,7 @@
 /** The operations that change the catalog, or the places of partitions. */
 import { sleep } from '../../../../../src/ts/common/time/environment.js';
 import { hasReason } from '../../../../../src/ts/protocol/queues/errors.js';
-import type { CallOptions } from '../../../../../src/ts/store_client/queues/connection.js';
+import type { CallOptions } from '../../../../../src/ts/store_client/queues/connection/connection.js';
 import { definitionOf } from '../../schedules/fixture.js';
 import { HOUR_MS, isTarget, readyIn, type Scene } from '../scene.js';
 import type { Operation } from '../trial.js';

@@ -1,9 +1,10 @@
 /** The operations on dead letters, also through a chain of dead-letter queues. */
-import type { CallOptions } from '../../../../../src/ts/store_client/queues/connection.js';
+
 import {
   type DeadLetterRemoval,
   removeDeadLetters,
-} from '../../../../../src/ts/store_client/queues/dead_letter_removal.js';
+} from '../../../../../src/ts/store_client/queues/admin/dead_letter_removal.js';
+import type { CallOptions } from '../../../../../src/ts/store_client/queues/connection/connection.js';
 import { receiptsOf } from '../../fixture.js';
 import type { Entry } from '../census.js';
 import { isTarget, type Scene } from '../scene.js';

@@ -10,7 +10,7 @@ import { settingsOf, toPatch } from '../../../../../src/ts/protocol/queues/setti
 import { RefusalError } from '../../../../../src/ts/store/named/context.js';
 import { CatalogMaster, requireQueue } from '../../../../../src/ts/store/named/master/background/catalog_master.js';
 import type { Directory } from '../../../../../src/ts/store/named/master/catalog/directory.js';
-import { QueueConnection } from '../../../../../src/ts/store_client/queues/connection.js';
+import { QueueConnection } from '../../../../../src/ts/store_client/queues/connection/connection.js';
 import { like } from '../../../../support/like.js';
 import { startVirtual } from '../../../../support/virtual_store.js';
 import { assertRefused } from '../../shared_store.js';

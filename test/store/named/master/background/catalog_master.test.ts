@@ -1,5 +1,5 @@
 import test from 'ava';
-import { QueueConnection } from '../../../../../src/ts/store_client/queues/connection.js';
+import { QueueConnection } from '../../../../../src/ts/store_client/queues/connection/connection.js';
 import { like } from '../../../../support/like.js';
 import { startVirtual, type VirtualStore } from '../../../../support/virtual_store.js';
 import { TOPIC_ID } from '../../../requests.js';

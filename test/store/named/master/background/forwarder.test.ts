@@ -1,6 +1,6 @@
 import test, { type ExecutionContext } from 'ava';
 import { SEND_STATE_BYTES_MAX } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
-import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog_client.js';
+import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { like } from '../../../../support/like.js';
 import { countSends, holdSends, startVirtual } from '../../../../support/virtual_store.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from '../../fixture.js';

@@ -7,7 +7,7 @@ import { targetOf } from '../../../../../src/ts/store/named/context.js';
 import { Forwarder } from '../../../../../src/ts/store/named/master/background/forwarder.js';
 import { blankEntry } from '../../../../../src/ts/store/named/master/catalog/directory.js';
 import { RecordReader } from '../../../../../src/ts/store/named/record_reader.js';
-import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog_client.js';
+import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { holdSends, startVirtual } from '../../../../support/virtual_store.js';
 import { message, receiptsOf, receiveAll, sendAll } from '../../fixture.js';
 import { keyOfPartition } from '../../shared_store.js';

@@ -1,6 +1,6 @@
 import test, { type ExecutionContext } from 'ava';
 import { sleep } from '../../../../../src/ts/common/time/environment.js';
-import { partitionOfKey } from '../../../../../src/ts/store_client/queues/partitioning.js';
+import { partitionOfKey } from '../../../../../src/ts/store_client/queues/sending/partitioning.js';
 import { startVirtual } from '../../../../support/virtual_store.js';
 import { message, receiveAll, sendAll } from '../../fixture.js';
 import { callService } from '../fixture.js';

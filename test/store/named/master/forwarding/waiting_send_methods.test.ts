@@ -13,7 +13,7 @@ import {
 import { type ArgumentsOf, SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import { checkWaitingSend } from '../../../../../src/ts/store/named/master/forwarding/waiting_send_methods.js';
 import { STATE_BYTES_MAX } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
-import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog_client.js';
+import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { like } from '../../../../support/like.js';
 import { message } from '../../fixture.js';
 import { assertRefused } from '../../shared_store.js';

@@ -1,8 +1,8 @@
 /** The counts `deliverable` and `blocked_keys`. An autoscaler must never see 0 while a group needs a worker. */
 import test, { type ExecutionContext } from 'ava';
 import { decode, encode } from '../../../../../src/ts/protocol/messages.js';
-import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog_client.js';
-import { readStats } from '../../../../../src/ts/store_client/queues/queue_stats.js';
+import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog/catalog_client.js';
+import { readStats } from '../../../../../src/ts/store_client/queues/inspecting/queue_stats.js';
 import { like } from '../../../../support/like.js';
 import { testItem } from '../../../requests.js';
 import { message, receiptsOf } from '../../fixture.js';

@@ -20,7 +20,7 @@ import type {
 import type { CopyAddress } from '../../../../../src/ts/store/named/master/moves/copies.js';
 import { MoveDriver } from '../../../../../src/ts/store/named/master/moves/driver.js';
 import { MoveList } from '../../../../../src/ts/store/named/replicated/catalog/move_list.js';
-import type { QueueConnection } from '../../../../../src/ts/store_client/queues/connection.js';
+import type { QueueConnection } from '../../../../../src/ts/store_client/queues/connection/connection.js';
 import { VirtualClock } from '../../../../support/virtual_clock.js';
 
 export const EPOCH = 50;

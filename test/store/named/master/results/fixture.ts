@@ -2,7 +2,7 @@
 import type { ExecutionContext } from 'ava';
 import { MASTER_LIMITS, type MasterLimits } from '../../../../../src/ts/store/named/master/limits.js';
 import { NamedQueues } from '../../../../../src/ts/store/named/named_queues.js';
-import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog_client.js';
+import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { receiptsOf } from '../../fixture.js';
 import { startMaster } from '../fixture.js';
 

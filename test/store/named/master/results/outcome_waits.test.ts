@@ -3,7 +3,7 @@ import test, { type ExecutionContext } from 'ava';
 import type { MessagesResponse } from '../../../../../src/ts/protocol/messages.js';
 import { QueueError } from '../../../../../src/ts/protocol/queues/errors.js';
 import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
-import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog_client.js';
+import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { message, receiptsOf } from '../../fixture.js';
 import { assertRefused } from '../../shared_store.js';
 import { REPLACEABLE, startJobs } from './fixture.js';

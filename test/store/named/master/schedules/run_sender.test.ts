@@ -1,7 +1,7 @@
 /** Which partition gets the message of a run, and when the schedule's partition asks another one. */
 import test, { type ExecutionContext } from 'ava';
 import { QueueError } from '../../../../../src/ts/protocol/queues/errors.js';
-import { partitionOfKey } from '../../../../../src/ts/store_client/queues/partitioning.js';
+import { partitionOfKey } from '../../../../../src/ts/store_client/queues/sending/partitioning.js';
 import { like } from '../../../../support/like.js';
 import { receiptsOf } from '../../fixture.js';
 import { definitionOf } from '../../schedules/fixture.js';

@@ -4,7 +4,7 @@ import { decode } from '../../../../../src/ts/protocol/messages.js';
 import { QueueError } from '../../../../../src/ts/protocol/queues/errors.js';
 import { ShareBalancer } from '../../../../../src/ts/store/named/master/shares/balancer.js';
 import { MaxBytesError } from '../../../../../src/ts/store/named/replicated/leases/append.js';
-import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog_client.js';
+import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { message } from '../../fixture.js';
 import { keyOfPartition } from '../../shared_store.js';
 import { gapsBetween, recordCalls } from '../background/fixture.js';

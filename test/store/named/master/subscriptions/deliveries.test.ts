@@ -8,7 +8,7 @@ import type { Leasing } from '../../../../../src/ts/store/named/master/methods/l
 import { Repetitions } from '../../../../../src/ts/store/named/master/subscriptions/repetitions.js';
 import { Subscriptions } from '../../../../../src/ts/store/named/master/subscriptions/subscriptions.js';
 import { Supply } from '../../../../../src/ts/store/named/master/subscriptions/supply.js';
-import { PRESENT_MS } from '../../../../../src/ts/store_client/queues/direct_calls.js';
+import { PRESENT_MS } from '../../../../../src/ts/store_client/queues/connection/direct_calls.js';
 import { like } from '../../../../support/like.js';
 import { entriesLeftBy } from '../../retained_entries.js';
 import { startMaster } from '../fixture.js';

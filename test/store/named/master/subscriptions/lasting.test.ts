@@ -4,7 +4,7 @@ import { FairBudget } from '../../../../../src/ts/common/throttling/fair_budget.
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import { RetCode } from '../../../../../src/ts/protocol/ret_code.js';
 import { DirectCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
-import type { MasterRecipient } from '../../../../../src/ts/store_client/queues/direct_calls.js';
+import type { MasterRecipient } from '../../../../../src/ts/store_client/queues/connection/direct_calls.js';
 import { like } from '../../../../support/like.js';
 import { startVirtual } from '../../../../support/virtual_store.js';
 import { message, sendAll } from '../../fixture.js';

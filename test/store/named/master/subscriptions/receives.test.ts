@@ -5,7 +5,7 @@ import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { Init, LeaseRequest } from '../../../../../src/ts/protocol/messages.js';
 import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
 import { CANCELLATIONS_MAX, Repetitions } from '../../../../../src/ts/store/named/master/subscriptions/repetitions.js';
-import { Readiness } from '../../../../../src/ts/store_client/queues/readiness.js';
+import { Readiness } from '../../../../../src/ts/store_client/queues/receiving/readiness.js';
 import { like } from '../../../../support/like.js';
 import { message } from '../../fixture.js';
 import { startMaster } from '../fixture.js';

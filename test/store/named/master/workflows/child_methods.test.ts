@@ -3,7 +3,7 @@ import test, { type ExecutionContext } from 'ava';
 import type { ChildOutcome, Init } from '../../../../../src/ts/protocol/messages.js';
 import { BODY_BYTES_MAX, CHILD_DETAILS_BYTES_MAX } from '../../../../../src/ts/protocol/queues/limits.js';
 import { ResultNote } from '../../../../../src/ts/protocol/queues/methods.js';
-import type { ChildSelection } from '../../../../../src/ts/store_client/queues/workflow_client.js';
+import type { ChildSelection } from '../../../../../src/ts/store_client/queues/workflows/workflow_client.js';
 import { like } from '../../../../support/like.js';
 import { assertRefused } from '../../shared_store.js';
 import { startWorkflows } from '../../workflows/fixture.js';

@@ -11,7 +11,7 @@ import { checkAwaited } from '../../../../protocol/queues/change_stamp.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { EntryState } from '../../../../protocol/queues/methods.js';
 import { placementOf } from '../../../../protocol/queues/placement.js';
-import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection/connection.js';
 import type { QueueContext } from '../../context.js';
 import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
 import type { KeyTable } from '../../replicated/catalog/key_table.js';

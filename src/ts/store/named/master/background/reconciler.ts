@@ -1,7 +1,7 @@
 import { errorMessage } from '../../../../errors.js';
 import type { PartitionsResponse, QueueEntry } from '../../../../protocol/messages.js';
 import { hasReason, QueueError } from '../../../../protocol/queues/errors.js';
-import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection/connection.js';
 import type { QueueContext } from '../../context.js';
 import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
 import { blankEntry } from '../catalog/directory.js';

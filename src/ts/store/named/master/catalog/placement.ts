@@ -4,7 +4,7 @@ import { checkArgument, QueueError } from '../../../../protocol/queues/errors.js
 import { FIRST_PARTITION_NUMBER } from '../../../../protocol/queues/limits.js';
 import { placedOutside } from '../../../../protocol/queues/placement.js';
 import type { StoreList } from '../../../../protocol/store_list.js';
-import type { StoreEntry } from '../../../../store_client/queues/connection.js';
+import type { StoreEntry } from '../../../../store_client/queues/connection/connection.js';
 import type { Catalog } from '../../replicated/catalog/state.js';
 
 const LAST_PARTITION_NUMBER = 2 ** 31 - 1;

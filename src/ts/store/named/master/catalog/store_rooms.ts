@@ -2,7 +2,7 @@
 import { ignoreFailure } from '../../../../errors.js';
 import type { QueueEntry, Room } from '../../../../protocol/messages.js';
 import { EntryState } from '../../../../protocol/queues/methods.js';
-import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection/connection.js';
 import type { QueueContext } from '../../context.js';
 import { checkGrowth } from '../../memory/memory_budget.js';
 import { fixedBytes } from '../../memory/usage.js';

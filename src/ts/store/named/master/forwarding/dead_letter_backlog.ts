@@ -7,7 +7,7 @@ import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
 import { decodeRecords } from '../../../../protocol/queues/many_headers.js';
 import { forwardedCopy } from '../../../../protocol/queues/message.js';
 import { earlierOrigins } from '../../../../protocol/queues/origins.js';
-import { partitionOfKey } from '../../../../store_client/queues/partitioning.js';
+import { partitionOfKey } from '../../../../store_client/queues/sending/partitioning.js';
 import { targetOf } from '../../context.js';
 import { isLostLetter, lostLetterCount } from '../../replicated/leases/control/lost_history.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';

@@ -1,6 +1,6 @@
 import { sleep } from '../../../../common/time/environment.js';
 import type { TakeRateRequest, TakeRateResponse } from '../../../../protocol/messages.js';
-import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection/connection.js';
 import type { QueueContext } from '../../context.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { Partition } from '../../replicated/leases/partition.js';

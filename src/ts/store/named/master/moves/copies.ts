@@ -16,7 +16,7 @@ import type {
 import { checkArgument, checkInteger, hasReason, QueueError } from '../../../../protocol/queues/errors.js';
 import { FIRST_PARTITION_NUMBER } from '../../../../protocol/queues/limits.js';
 import { isSameAddress, placementAt } from '../../../../protocol/queues/placement.js';
-import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection/connection.js';
 import type { QueueContext } from '../../context.js';
 import type { GroupPartitions } from '../../replicated/leases/state.js';
 import type { MoveStep } from '../../replicated/moves/apply.js';

@@ -11,7 +11,7 @@ import {
   sourceOf,
   withPlacement,
 } from '../../../../protocol/queues/placement.js';
-import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection/connection.js';
 import type { QueueContext } from '../../context.js';
 import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
 import type { Catalog } from '../../replicated/catalog/state.js';

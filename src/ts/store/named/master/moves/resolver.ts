@@ -5,7 +5,7 @@ import type { LocalPlacement, LocateResponse, Move, QueueEntry } from '../../../
 import type { ArgumentsOf } from '../../../../protocol/queues/methods.js';
 import { isSameAddress, placementAt } from '../../../../protocol/queues/placement.js';
 import { featuresOf } from '../../../../protocol/queues/settings.js';
-import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection/connection.js';
 import type { QueueContext } from '../../context.js';
 import type { MoveStep } from '../../replicated/moves/apply.js';
 import type { CopyId } from '../../replicated/moves/placements.js';

@@ -32,7 +32,7 @@ import {
   sourceOf,
   withPlacement,
 } from '../../../../protocol/queues/placement.js';
-import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection/connection.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';

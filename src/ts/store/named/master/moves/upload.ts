@@ -11,8 +11,8 @@ import {
 } from '../../../../protocol/messages.js';
 import { checkArgument, QueueError } from '../../../../protocol/queues/errors.js';
 import { destinationOf } from '../../../../protocol/queues/placement.js';
-import type { QueueConnection } from '../../../../store_client/queues/connection.js';
-import { readRestore } from '../../../../store_client/queues/restore_client.js';
+import { readRestore } from '../../../../store_client/queues/admin/restore_client.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection/connection.js';
 import { SectionWriter } from '../../../shared/sections.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';

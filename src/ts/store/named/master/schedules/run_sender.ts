@@ -11,9 +11,9 @@ import {
 } from '../../../../protocol/messages.js';
 import { hasReason, isKnownReason, QueueError } from '../../../../protocol/queues/errors.js';
 import { runHeaders } from '../../../../protocol/queues/schedules.js';
-import { toForwarded } from '../../../../store_client/queues/ack_sends.js';
-import { readQueueEntry } from '../../../../store_client/queues/catalog_outage.js';
-import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import { readQueueEntry } from '../../../../store_client/queues/catalog/catalog_outage.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection/connection.js';
+import { toForwarded } from '../../../../store_client/queues/settling/ack_sends.js';
 import { type QueueContext, targetOf } from '../../context.js';
 import { checkSend } from '../../replicated/leases/append.js';
 import type { Partition } from '../../replicated/leases/partition.js';

@@ -12,7 +12,7 @@ import { checkDefinition, firstRun } from '../../../../protocol/queues/schedules
 import { checkName } from '../../../../protocol/queues/settings.js';
 import { timetableOf } from '../../../../protocol/queues/timetable.js';
 import { checkClearTimes } from '../../../../protocol/queues/unclear_times.js';
-import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection/connection.js';
 import type { QueueContext } from '../../context.js';
 import { countOf } from '../../replicated/changes/records.js';
 import type { Partition } from '../../replicated/leases/partition.js';

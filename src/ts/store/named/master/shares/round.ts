@@ -1,7 +1,7 @@
 import type { QueueEntry, ShareStatus } from '../../../../protocol/messages.js';
 import { hasReason } from '../../../../protocol/queues/errors.js';
-import type { QueueConnection } from '../../../../store_client/queues/connection.js';
-import { eachPartition } from '../../../../store_client/queues/each_partition.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection/connection.js';
+import { eachPartition } from '../../../../store_client/queues/connection/each_partition.js';
 import { planShares, raiseEvenly, sum } from './plan.js';
 
 /** The time limit of each call of a round. */

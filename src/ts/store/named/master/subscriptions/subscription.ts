@@ -7,7 +7,7 @@ import {
   LostDeliveriesError,
   type MasterSubscription,
   PRESENT_MS,
-} from '../../../../store_client/queues/direct_calls.js';
+} from '../../../../store_client/queues/connection/direct_calls.js';
 import type { QueueContext } from '../../context.js';
 import type { LeaseGrant } from '../../replicated/leases/grant.js';
 import { type Leasing, requestDigest } from '../methods/leasing.js';

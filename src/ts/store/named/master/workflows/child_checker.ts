@@ -10,7 +10,7 @@ import {
 import { formatMessageId } from '../../../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
 import { ChildState } from '../../../../protocol/queues/workflows.js';
-import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection/connection.js';
 import { type QueueContext, targetOf } from '../../context.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import type { ChildTarget, Part, Spawned } from '../../replicated/workflows/spawned.js';

@@ -2,7 +2,7 @@ import { sleep } from '../../../../common/time/environment.js';
 import type { QueueEntry } from '../../../../protocol/messages.js';
 import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
 import { settingsOf } from '../../../../protocol/queues/settings.js';
-import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection/connection.js';
 import { targetOf } from '../../context.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import type { Workflows } from '../../replicated/workflows/state.js';

@@ -1,6 +1,6 @@
 /** This folder holds a master's work for workflows (docs/internals/workflows.md). This file assembles its parts. */
 import { formatMessageId } from '../../../../protocol/queues/ids.js';
-import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection/connection.js';
 import type { QueueContext } from '../../context.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import type { Handlers } from '../../service.js';

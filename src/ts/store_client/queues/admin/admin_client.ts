@@ -1,0 +1,247 @@
+import { checkText } from '../../../common/queue_api/message_check.js';
+import type { ListTenantsResponse, QueueEntry } from '../../../protocol/messages.js';
+import { checkArgument, checkInteger, hasReason, QueueError } from '../../../protocol/queues/errors.js';
+import { parseMessageId } from '../../../protocol/queues/ids.js';
+import { BATCH_MESSAGES_MAX, checkBatch, QUEUE_ERRORS } from '../../../protocol/queues/limits.js';
+import { compareTenants, type TenantRank } from '../../../protocol/queues/methods.js';
+import { checkRenewable } from '../../../protocol/queues/new_keys.js';
+import { DEFAULT_GROUP } from '../../../protocol/queues/settings.js';
+import type { CatalogClient, GroupOfQueue } from '../catalog/catalog_client.js';
+import type { CallOptions, QueueConnection } from '../connection/connection.js';
+import { type ChangeStep, changeEachPartition, eachPartition } from '../connection/each_partition.js';
+import { readFinishedPage } from '../inspecting/finished_pages.js';
+import { type ListOptions, type MessagePage, PAGE_SIZE, readPage } from '../inspecting/message_pages.js';
+import { type QueueStats, readStats } from '../inspecting/queue_stats.js';
+import { type FoundMessage, requireId, type StatusClient } from '../inspecting/status_client.js';
+import { partitionOfKey } from '../sending/partitioning.js';
+import { resetTime, type StoreReset } from './time_reset.js';
+
+export type { ListOptions, MessagePage, MessageStatus } from '../inspecting/message_pages.js';
+export type { GroupCounts, QueueStats } from '../inspecting/queue_stats.js';
+
+/** Selects dead letters: those with the given message ids, or all. */
+export type DeadLetterSelection = ({ readonly ids: readonly string[] } | { readonly all: true }) & {
+  readonly from_step?: string | undefined;
+  readonly new_keys?: boolean | undefined;
+};
+
+/** The options of a replay. */
+export interface ReplayMode {
+  /** Leaves out the messages that the group has had. */
+  readonly only_skipped?: boolean | undefined;
+  /** Gives the messages new keys. */
+  readonly new_keys?: boolean | undefined;
+}
+
+/** Selects the messages of one tenant, one key, or one key of a tenant. */
+export interface MessageFilter {
+  readonly tenant?: string | undefined;
+  readonly key?: string | undefined;
+}
+
+/** Selects a page of tenants. */
+export interface TenantPage {
+  readonly after: TenantRank | undefined;
+  readonly limit: number;
+}
+
+/**
+ * The operations on the messages of named queues that operators need. Each partition is changed on its own. Below feature
+ * level 3, a replay, purge, redrive or drop whose reply is lost is not repeated, but fails with `outcome_unknown`.
+ */
+export class AdminClient {
+  readonly #connection: QueueConnection;
+  readonly #catalog: CatalogClient;
+  readonly #status: StatusClient;
+
+  constructor(connection: QueueConnection, catalog: CatalogClient, status: StatusClient) {
+    this.#connection = connection;
+    this.#catalog = catalog;
+    this.#status = status;
+  }
+
+  /** Sets back the time of every Paxos group that is ahead of its store's. */
+  resetTime(options: CallOptions = {}): Promise<StoreReset[]> {
+    return resetTime(this.#connection, options);
+  }
+
+  /** Reads the current settings and counts of a queue. */
+  async stats(name: string, options?: CallOptions): Promise<QueueStats> {
+    return this.statsOf(await this.#catalog.getQueue(name, options), options);
+  }
+
+  /** Reads the counts of a queue whose entry the caller already has. */
+  statsOf(queue: QueueEntry, options?: CallOptions): Promise<QueueStats> {
+    return readStats(this.#connection, queue, options);
+  }
+
+  /** Delivers again the kept messages that became ready at or after `since_ms`. Resolves to their number. */
+  async replay(
+    queue: string,
+    group: string,
+    since_ms: number,
+    options?: CallOptions,
+    { only_skipped, new_keys }: ReplayMode = {},
+  ): Promise<number> {
+    checkInteger('since_ms', since_ms, 0);
+    // An older store would replay all messages.
+    if (only_skipped) await this.#connection.levels.check('replay_of_skipped', options);
+    if (new_keys) await this.checkNewKeys(queue, options);
+    return this.#count(queue, group, options, (partition) =>
+      this.#connection.callPartition('ReplayGroup', partition, { since_ms, only_skipped, new_keys }, options),
+    );
+  }
+
+  /** Throws QueueError unless a replay or a redrive of a queue may have `new_keys`, which an older store would ignore. */
+  async checkNewKeys(name: string, options?: CallOptions): Promise<void> {
+    const queue = await this.#catalog.getQueue(name, options);
+    await this.#connection.levels.check('new_keys', options, queue.partitions);
+    checkRenewable(queue);
+  }
+
+  /**
+   * Discards the ready, in-flight and retrying messages of a group, and resolves to their number. Messages that are not
+   * due yet stay below feature level 5 if the queue has another group. Dead letters stay.
+   */
+  purge(
+    queue: string,
+    group: string,
+    options: CallOptions & { readonly forget_dedup_ids?: boolean } = {},
+  ): Promise<number> {
+    const { forget_dedup_ids } = options;
+    return this.#count(queue, group, options, (partition) =>
+      this.#connection.callPartition('PurgeGroup', partition, { forget_dedup_ids }, options),
+    );
+  }
+
+  /** Like `purge`, for the messages of one tenant or key. A key alone selects among the messages without a tenant. */
+  purgeMatching(
+    name: string,
+    group: string,
+    { tenant = '', key = '' }: MessageFilter,
+    options?: CallOptions,
+  ): Promise<number> {
+    return this.#catalog.withGroup(name, group, options, async (target) => {
+      const { queue } = target;
+      // The items of a pub are spread by other rules.
+      const only_index = queue.pub_id === 0 ? partitionOfKey(queue, tenant || key) : undefined;
+      await this.#connection.levels.check(
+        { feature: 'lanes', subject: 'purging a tenant or a key' },
+        options,
+        queue.partitions.filter((_, at) => at === (only_index ?? at)),
+      );
+      const step = async (index: number, range = { from: 0, before: 0 }): Promise<ChangeStep<typeof range>> => {
+        const fields = { tenant, key, ...range };
+        const reply = await this.#connection.callPartition('PurgeMatching', { index, ...target }, fields, options);
+        const { count, from, before } = reply;
+        return { count, progress: from === 0 ? undefined : { from, before } };
+      };
+      return changeEachPartition(queue, step, only_index);
+    });
+  }
+
+  /** Reads a page of the tenants that have messages in a group, largest backlog first. */
+  listTenants(name: string, group: string, page: TenantPage, options?: CallOptions): Promise<ListTenantsResponse> {
+    return this.#catalog.withGroup(name, group, options, async (target) => {
+      if (!(await this.#connection.levels.has('lanes', options, target.queue.partitions)))
+        return { tenants: [], has_more: false };
+      const read = (index: number): Promise<ListTenantsResponse> =>
+        this.#connection.callPartition('ListTenants', { index, ...target }, page, options);
+      const pages = await eachPartition(target.queue, read);
+      const tenants = pages.flatMap((each) => each.tenants).sort(compareTenants);
+      return {
+        tenants: tenants.slice(0, page.limit),
+        has_more: tenants.length > page.limit || pages.some((each) => each.has_more),
+      };
+    });
+  }
+
+  /** Puts dead letters at the end of their group's backlog with no attempts. Resolves to their number. */
+  redrive(queue: string, group: string, selection: DeadLetterSelection, options?: CallOptions): Promise<number> {
+    return this.#removeDeadLetters('RedriveMessages', queue, group, selection, options);
+  }
+
+  /** Deletes dead letters, and resolves to their number. */
+  drop(queue: string, group: string, selection: DeadLetterSelection, options?: CallOptions): Promise<number> {
+    return this.#removeDeadLetters('DropMessages', queue, group, selection, options);
+  }
+
+  /** Reads a message and its state in each lease group. */
+  findMessage(name: string, id: string, options?: CallOptions): Promise<FoundMessage> {
+    return this.#status.find(name, id, options);
+  }
+
+  /** Removes a message for all lease groups, in whatever state it is. */
+  cancelMessage(name: string, id: string, options?: CallOptions): Promise<void> {
+    return this.#catalog.withQueue(name, options, async (queue) => {
+      const address = requireId(queue, id);
+      const partition = { queue, index: address.index };
+      try {
+        await this.#connection.callPartition('CancelMessage', partition, { id: address.id }, options);
+      } catch (error) {
+        if (!(hasReason(error, 'message_not_found') && error.outcome_unknown)) throw error;
+        // Without a record, an attempt whose reply was lost has probably removed the message.
+        if (
+          await this.#connection.levels.has('complete_change_records', options, [this.#connection.targetOf(partition)])
+        )
+          throw new QueueError(error.reason, error.message);
+      }
+    });
+  }
+
+  /** Reads a page of a group's messages without leasing them. */
+  async listMessages(name: string, options: ListOptions = {}): Promise<MessagePage> {
+    const { outcome, order, waiting_step, limit = PAGE_SIZE } = options;
+    const is_for_finished = outcome !== undefined || order === 'desc';
+    const { state = is_for_finished ? 'settled' : waiting_step ? 'delayed' : 'ready' } = options;
+    checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
+    checkArgument(state === 'settled' || !is_for_finished, 'state must be settled with outcome or order=desc', 'state');
+    checkArgument(state === 'delayed' || !waiting_step, 'state must be delayed with waiting_step', 'state');
+    if (options.contains !== undefined) checkText('contains', options.contains, QUEUE_ERRORS);
+    if (options.kind !== undefined) checkText('kind', options.kind, QUEUE_ERRORS);
+    const read = state === 'settled' ? readFinishedPage : readPage;
+    const list = (target: GroupOfQueue): Promise<MessagePage> =>
+      read(this.#connection, target, limit, { ...options, state });
+    if (options.group === undefined) {
+      const queue = await this.#catalog.getQueue(name, options);
+      if (queue.groups.length === 0 && queue.pub_id === 0) return list({ queue, group_id: 0 });
+    }
+    return this.#catalog.withGroup(name, options.group ?? DEFAULT_GROUP, options, list);
+  }
+
+  async #removeDeadLetters(
+    method: 'RedriveMessages' | 'DropMessages',
+    name: string,
+    group: string,
+    selection: DeadLetterSelection,
+    options: CallOptions | undefined,
+  ): Promise<number> {
+    const all = !('ids' in selection);
+    checkArgument(all ? selection.all === true : !('all' in selection), 'select dead letters by either ids or all');
+    const texts = all ? [] : selection.ids;
+    checkBatch(texts.length);
+    // A cached entry would make the ids of a queue that was created again look unknown.
+    if (!all) await this.#catalog.getQueue(name, options);
+    return this.#count<{ before: number; step: number }>(name, group, options, async (partition, progress) => {
+      const addresses = texts.flatMap((text) => parseMessageId(partition.queue, text) ?? []);
+      const ids = addresses.filter(({ index }) => index === partition.index).map(({ id }) => id);
+      if (!all && ids.length === 0) return { count: 0 };
+      const { from_step, new_keys } = selection;
+      const fields = { ids, all, from_step, new_keys, before: 0, step: 0, ...progress };
+      const { count, next } = await this.#connection.callPartition(method, partition, fields, options);
+      return { count, progress: next === 0 ? undefined : { before: next, step: fields.step + 1 } };
+    });
+  }
+
+  /** Runs an operation on every partition of a group, and adds up the results. */
+  #count<Progress>(
+    name: string,
+    group: string,
+    options: CallOptions | undefined,
+    run: (partition: GroupOfQueue & { readonly index: number }, progress?: Progress) => Promise<ChangeStep<Progress>>,
+  ): Promise<number> {
+    return this.#catalog.withGroup(name, group, options, (target) =>
+      changeEachPartition<Progress>(target.queue, (index, progress) => run({ index, ...target }, progress)),
+    );
+  }
+}

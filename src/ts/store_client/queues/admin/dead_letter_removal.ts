@@ -1,0 +1,94 @@
+/** A redrive or a drop as one change, however many groups, partitions and queues it spans. */
+import type { QueueEntry, Removal } from '../../../protocol/messages.js';
+import { QueueError } from '../../../protocol/queues/errors.js';
+import { parseMessageId } from '../../../protocol/queues/ids.js';
+import { settingsOf } from '../../../protocol/queues/settings.js';
+import type { CallOptions } from '../connection/connection.js';
+import { type DeadLetterFilter, FROM_STEP } from '../inspecting/status_client.js';
+import type { QueueClient } from '../queue_client.js';
+
+/** Selects dead letters. Without `ids` and `reason` it selects all, and without `group` those of every group. */
+export interface DeadLetterRemoval extends DeadLetterFilter {
+  readonly action: 'redrive' | 'drop';
+  readonly group?: string | undefined;
+  /** Throws if the caller may not take messages from this dead-letter queue. */
+  readonly checkSource?: (queue: string) => void;
+}
+
+/**
+ * Redrives or drops dead letters, and resolves to their number. The first attempt records its groups and its dead-letter
+ * queue, and then its count, so that a repetition does not depend on what has become of them.
+ */
+export async function removeDeadLetters(
+  client: QueueClient,
+  name: string,
+  request: DeadLetterRemoval,
+  options: CallOptions,
+): Promise<number> {
+  const { action, ids } = request;
+  const queue = await client.catalog.getQueue(name);
+  if (request.from_step !== undefined) await client.levels.check(FROM_STEP, options, queue.partitions);
+  if (request.new_keys) await client.admin.checkNewKeys(name, options);
+  const { dead_letter_queue } = settingsOf(queue);
+  const returns =
+    action === 'redrive' && dead_letter_queue !== '' && (await client.levels.has('returns', {}, queue.partitions));
+  // The change needs this partition anyway, so the record adds no store that could be down.
+  const index = (queue.queue_uid !== 0 && parseMessageId(queue, ids?.[0] ?? '')?.index) || 0;
+  const record = (removal: Removal): Promise<Removal> =>
+    client.status.recordRemoval(action, { queue, index }, removal, options);
+  const { last_group_id } = queue;
+  const first = await record({ dead_letter_queue: returns ? dead_letter_queue : '', last_group_id, count: -1 });
+  if (first.count >= 0) return first.count;
+  const count = await remove(client, queue, request, first, options);
+  try {
+    return (await record({ ...first, count })).count;
+  } catch (error) {
+    // The change is complete, and each of its steps has a record of its own.
+    if (error instanceof QueueError) return count;
+    throw error;
+  }
+}
+
+/** The names of a queue's lease groups, in order. */
+export function leaseGroups({ groups }: Pick<QueueEntry, 'groups'>): string[] {
+  return groups.flatMap(({ name, uses_cursors }) => (uses_cursors ? [] : [name])).sort();
+}
+
+async function remove(
+  client: QueueClient,
+  queue: QueueEntry,
+  { action, group, ids, reason, from_step, new_keys, checkSource }: DeadLetterRemoval,
+  { dead_letter_queue, last_group_id }: Removal,
+  options: CallOptions,
+): Promise<number> {
+  const newer = leaseGroups({ groups: queue.groups.filter(({ group_id }) => group_id > last_group_id) });
+  if (group !== undefined && newer.includes(group))
+    throw new QueueError('group_not_found', `group "${group}" was created after this change began`);
+  const groups = group === undefined ? leaseGroups(queue).filter((each) => !newer.includes(each)) : [group];
+  if (dead_letter_queue !== '') {
+    checkSource?.(dead_letter_queue);
+    return client.status.returnDeadLetters(
+      queue,
+      groups,
+      { ids, reason, from_step, new_keys },
+      options,
+      dead_letter_queue,
+    );
+  }
+  let count = 0;
+  try {
+    for (const each of groups) {
+      count += await (reason === undefined
+        ? client.admin[action](
+            queue.name,
+            each,
+            ids === undefined ? { all: true, from_step, new_keys } : { ids, from_step, new_keys },
+            options,
+          )
+        : client.status.removeMatching(action, queue, each, { ids, reason, from_step, new_keys }, options));
+    }
+  } catch (error) {
+    throw count > 0 && error instanceof QueueError ? new QueueError(error.reason, error.message, true) : error;
+  }
+  return count;
+}

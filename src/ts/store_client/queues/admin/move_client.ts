@@ -1,0 +1,80 @@
+/** The client's side of moving partitions between stores. */
+
+import { sleep } from '../../../common/time/environment.js';
+import type { CancelMoveResponse, MovesResponse } from '../../../protocol/messages.js';
+import { QueueError } from '../../../protocol/queues/errors.js';
+import type { ArgumentsOf } from '../../../protocol/queues/methods.js';
+import type { CallOptions, QueueConnection } from '../connection/connection.js';
+
+/** How long one request keeps the catalog's master from starting a freeze. */
+const HOLD_MS = 10_000;
+/** A source that was allowed to freeze has done so after one such pause. */
+const HOLD_POLL_MS = 1_200;
+const HOLD_POLLS_MAX = 20;
+
+/** Starts, lists and cancels moves. */
+export class MoveClient {
+  readonly #connection: QueueConnection;
+
+  constructor(connection: QueueConnection) {
+    this.#connection = connection;
+  }
+
+  /** Resolves to the unfinished moves that the request concerns, once the catalog has recorded them. */
+  async start(request: ArgumentsOf<'StartMoves'>, options: CallOptions = {}): Promise<MovesResponse> {
+    await this.#connection.levels.check('moves', options, [await this.#connection.findCatalog(options)]);
+    return this.#connection.callCatalog('StartMoves', request, options);
+  }
+
+  /** Lists the unfinished moves. With `hold_ms`, the catalog's master starts no freeze for that long. */
+  async list(hold_ms = 0, options: CallOptions = {}): Promise<MovesResponse> {
+    const has_level = await this.#connection.levels.has('moves', options, [
+      await this.#connection.findCatalog(options),
+    ]);
+    if (!has_level) return { moves: [], switch_count: 0, left_out: 0, started_empty: [] };
+    return this.#connection.callCatalog('ListMoves', { hold_ms }, options);
+  }
+
+  /**
+   * Waits until no partition is switching, and delays further switches for some seconds. Resolves to a function that
+   * rejects if a partition has switched all the same, as it may after a failover of the catalog's master.
+   */
+  async holdSwitches(options: CallOptions = {}): Promise<() => Promise<void>> {
+    const switching = new QueueError('unavailable', 'a partition was switching to another store: try again');
+    for (let polls = 0; polls < HOLD_POLLS_MAX; polls += 1) {
+      // Without moves there is nothing to delay, and a move that starts after the backup should not have to wait.
+      const { moves, switch_count } = await this.list(polls === 0 ? 0 : HOLD_MS, options);
+      if (moves.every(({ phase }) => polls > 1 && phase !== 'frozen' && phase !== 'switched')) {
+        return async () => {
+          if ((await this.list(0, options)).switch_count !== switch_count) throw switching;
+        };
+      }
+      if (polls > 0) await sleep(this.#connection.environment, HOLD_POLL_MS);
+    }
+    throw switching;
+  }
+
+  /** Lets a restored catalog confirm partitions without the stores that do not answer. */
+  async confirmStores(options: CallOptions = {}): Promise<void> {
+    // A restore raises the level, so a catalog below it waits for nothing.
+    if (await this.#connection.levels.has('moves', options, [await this.#connection.findCatalog(options)]))
+      await this.#connection.callCatalog('ConfirmStores', {}, options);
+  }
+
+  /** Cancels a move. With `force`, the move ends even if one of its stores does not answer. */
+  async cancel(id: number, force: boolean, options: CallOptions = {}): Promise<void> {
+    await this.#connection.levels.check('moves', options, [await this.#connection.findCatalog(options)]);
+    await this.#connection.callCatalog('CancelMove', { id, force }, options);
+  }
+
+  /** Cancels several moves in one step. The reply lacks the ids of those that had ended. */
+  async cancelMany(
+    ids: readonly number[] | 'all',
+    force: boolean,
+    options: CallOptions = {},
+  ): Promise<CancelMoveResponse> {
+    await this.#connection.levels.check('moves', options, [await this.#connection.findCatalog(options)]);
+    const request = ids === 'all' ? { all: true, force } : { ids, force };
+    return this.#connection.callCatalog('CancelMoves', request, options);
+  }
+}

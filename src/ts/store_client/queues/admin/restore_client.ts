@@ -1,0 +1,126 @@
+/** The client's side of the restore hold and of the relays' reports. */
+import { hash } from 'node:crypto';
+import { allEnded } from '../../../common/promises/all_ended.js';
+import type {
+  Init,
+  JournalPlace,
+  QueueTarget,
+  RelayEntry,
+  RelayReport,
+  RestoredWorkflow,
+  RestoreState,
+} from '../../../protocol/messages.js';
+import { QueueError } from '../../../protocol/queues/errors.js';
+import type { CallOptions, QueueConnection } from '../connection/connection.js';
+
+const INCARNATION_DIGITS = 16;
+/** The most Paxos groups of a store whose holds are being ended at once. */
+const RESUMED_AT_ONCE_MAX = 8;
+const NEVER_RESTORED: RestoreState = { restore_id: '', is_held: false, paxos_groups: 0 };
+
+/** The last restore of one store. */
+export interface StoreRestore extends RestoreState {
+  readonly store_id: number;
+}
+
+/** The last restores of all stores. */
+export interface ClusterRestore {
+  /** Changes with every restore or recovery of any store. */
+  readonly incarnation: string;
+  readonly held_stores: readonly StoreRestore[];
+}
+
+/** Shows and ends the restore hold, and passes on the reports of relays. */
+export class RestoreClient {
+  readonly #connection: QueueConnection;
+
+  constructor(connection: QueueConnection) {
+    this.#connection = connection;
+  }
+
+  /** Asks every store. Its Paxos group 0 answers for it, because that group's hold ends last. */
+  async state(options: CallOptions = {}): Promise<ClusterRestore> {
+    const ids = this.#connection.topology().stores.map(({ store_id }) => store_id);
+    if (ids.length === 0) throw new QueueError('unavailable', 'the gateway knows no store yet');
+    const stores = await allEnded(ids.sort((a, b) => a - b).map((id) => readRestore(this.#connection, id, options)));
+    const restore_ids = stores.flatMap(({ restore_id }) => restore_id || []);
+    return {
+      incarnation: hash('sha256', restore_ids.join()).slice(0, INCARNATION_DIGITS),
+      held_stores: stores.filter(({ is_held }) => is_held),
+    };
+  }
+
+  /** Ends the holds that `state` has found. After a failure, `state` still lists every store that has a held group. */
+  async resume({ held_stores }: ClusterRestore, options: CallOptions = {}): Promise<void> {
+    for (const { store_id, restore_id, paxos_groups } of held_stores) {
+      const end = async (paxos_group: number): Promise<void> => {
+        const target = paxosGroupTarget(store_id, paxos_group);
+        const { is_held } = await this.#connection.callAddress('EndRestoreHold', target, { restore_id }, options);
+        if (is_held) throw new QueueError('unavailable', `store ${store_id} has been restored again meanwhile`);
+      };
+      const later_groups = Array.from({ length: paxos_groups - 1 }, (_, index) => index + 1);
+      for (let at = 0; at < later_groups.length; at += RESUMED_AT_ONCE_MAX)
+        await allEnded(later_groups.slice(at, at + RESUMED_AT_ONCE_MAX).map(end));
+      await end(0);
+    }
+  }
+
+  /** Counts the workflows of the held stores that may have run in the lost time, and lists the first `limit`. */
+  async workflows(
+    { held_stores }: ClusterRestore,
+    limit: number,
+    options: CallOptions = {},
+  ): Promise<{ count: number; workflows: RestoredWorkflow[] }> {
+    const found = { count: 0, workflows: [] as RestoredWorkflow[] };
+    for (const { store_id, paxos_groups } of held_stores) {
+      for (let paxos_group = 0; paxos_group < paxos_groups; paxos_group += 1) {
+        const target = paxosGroupTarget(store_id, paxos_group);
+        let from: JournalPlace | undefined;
+        do {
+          const request = { from, limit: limit - found.workflows.length };
+          const page = await this.#connection.callAddress('ListRestoredWorkflows', target, request, options);
+          found.count += page.count;
+          found.workflows.push(...page.workflows);
+          from = page.next;
+        } while (from !== undefined);
+      }
+    }
+    return found;
+  }
+
+  /** Stores the latest report of the relay of an outbox. */
+  async report(id: string, report: Init<RelayReport>, options: CallOptions = {}): Promise<void> {
+    await this.#connection.levels.check('relay_reports', options, [await this.#connection.findCatalog(options)]);
+    await this.#connection.callCatalog('ReportRelay', { id, report }, options);
+  }
+
+  /** Lists the relays that the cluster knows. */
+  async relays(options: CallOptions = {}): Promise<RelayEntry[]> {
+    if (!(await this.#keepsRelays(options))) return [];
+    return (await this.#connection.callCatalog('ListRelays', {}, options)).relays;
+  }
+
+  /** Forgets a relay until its next report. */
+  async forgetRelay(id: string, options: CallOptions = {}): Promise<void> {
+    if (await this.#keepsRelays(options)) await this.#connection.callCatalog('ForgetRelay', { id }, options);
+  }
+
+  async #keepsRelays(options: CallOptions): Promise<boolean> {
+    return this.#connection.levels.has('relay_reports', options, [await this.#connection.findCatalog(options)]);
+  }
+}
+
+/** Resolves to the last restore of a store. A restore raises the feature level, so a store below it is not held. */
+export async function readRestore(
+  connection: QueueConnection,
+  store_id: number,
+  options: CallOptions,
+): Promise<StoreRestore> {
+  if (!(await connection.levels.has('restore_hold', options, [{ store_id }]))) return { store_id, ...NEVER_RESTORED };
+  return { store_id, ...(await connection.callAddress('GetRestoreState', paxosGroupTarget(store_id, 0), {}, options)) };
+}
+
+/** A partition number below the number of Paxos groups addresses the group of that number. */
+function paxosGroupTarget(store_id: number, paxos_group: number): Omit<QueueTarget, 'topic_id' | 'group_id'> {
+  return { store_id, queue_id: paxos_group, queue_uid: 0, cluster_id: 0 };
+}

@@ -1,0 +1,59 @@
+import type { QueueEntry } from '../../../protocol/messages.js';
+import { hasReason, QueueError } from '../../../protocol/queues/errors.js';
+
+/** Maximum number of partitions that one operation calls at once. */
+const CALLS_MAX = 64;
+
+/** Runs an operation with the index of each of a queue's partitions, and resolves to the results in that order. */
+export async function eachPartition<Result>(
+  { partitions }: QueueEntry,
+  run: (index: number) => Promise<Result>,
+): Promise<Result[]> {
+  const indexes = [...partitions.keys()];
+  const results: Result[] = [];
+  for (let start = 0; start < indexes.length; start += CALLS_MAX) {
+    results.push(...(await Promise.all(indexes.slice(start, start + CALLS_MAX).map(run))));
+  }
+  return results;
+}
+
+/** The number of messages that one step of a change has affected. With `progress`, a further step follows. */
+export interface ChangeStep<Progress> {
+  readonly count: number;
+  readonly progress?: Progress | undefined;
+}
+
+/**
+ * Takes the steps of a change in each partition, or just in `only_index`, and adds up their counts. A refusal by a full
+ * disk is reported at the end, because the change of a later partition may be the one that frees space.
+ */
+export async function changeEachPartition<Progress>(
+  queue: QueueEntry,
+  step: (index: number, progress: Progress | undefined) => Promise<ChangeStep<Progress>>,
+  only_index?: number,
+): Promise<number> {
+  let total = 0;
+  let refusal: unknown;
+  const change = async (index: number): Promise<void> => {
+    let last: ChangeStep<Progress> | undefined;
+    try {
+      do {
+        last = await step(index, last?.progress);
+        total += last.count;
+      } while (last.progress !== undefined);
+    } catch (error) {
+      if (!hasReason(error, 'store_full')) throw error;
+      refusal ??= error;
+    }
+  };
+  try {
+    await (only_index === undefined ? eachPartition(queue, change) : change(only_index));
+    if (refusal !== undefined) throw refusal;
+    return total;
+  } catch (error) {
+    const has_others = only_index === undefined && queue.partitions.length > 1;
+    const is_refused_by_all = hasReason(error, 'queue_not_found', 'group_not_found', 'queue_protected');
+    const is_partly_done = total > 0 || (has_others && !is_refused_by_all);
+    throw is_partly_done && error instanceof QueueError ? new QueueError(error.reason, error.message, true) : error;
+  }
+}
