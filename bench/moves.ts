@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { ServeCluster, type ServeProcess } from '../harness/serve_cluster.js';
 import { addStore, startFirstNode } from '../harness/serve_stores.js';
-import type { MovesJson } from '../src/ts/gateway/api/move_routes.js';
+import type { MovesJson } from '../src/ts/gateway/api/queues/move_routes.js';
 import { textCodec } from '../src/ts/sdk/body.js';
 import { connect } from '../src/ts/sdk/client.js';
 import { Transport } from '../src/ts/sdk/transport/transport.js';

@@ -1,5 +1,5 @@
 /** Adds stores to a cluster of real `phxqueue serve` processes. */
-import type { Store } from '../src/ts/gateway/api/store_routes.js';
+import type { Store } from '../src/ts/gateway/api/cluster/store_routes.js';
 import { Transport } from '../src/ts/sdk/transport/transport.js';
 import type { ServeCluster, ServeProcess } from './serve_cluster.js';
 

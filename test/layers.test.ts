@@ -105,7 +105,7 @@ const IMPURE =
 /** The files that connect the gateway's operations to HTTP, the stream and SQS. No other file knows Fastify. */
 const TRANSPORTS = /^gateway\/(?:http\/|(?:gateway|stream\/route|sqs\/endpoint|process\/request_metrics)\.ts)/;
 /** The operations that take and return decoded values, so that a transport without JSON can call them. */
-const DECODED_OPERATIONS = /^gateway\/api\/(?:operation|send|receive|settle|group_rights)\.ts/;
+const DECODED_OPERATIONS = /^gateway\/api\/(?:operation|sending\/send|receiving\/(?:receive|settle)|group_rights)\.ts/;
 
 const FILES = readdirSync(SOURCE, { recursive: true, encoding: 'utf8' })
   .filter((path) => /\.tsx?$/.test(path) && !path.includes('generated'))

@@ -1,7 +1,7 @@
 import test from 'ava';
-import { measureJsonBody, parseJsonBody } from '../../src/ts/gateway/api/json_body.js';
-import { JsonScanner, PieceParser } from '../../src/ts/gateway/api/json_pieces.js';
-import { encodeReply } from '../../src/ts/gateway/api/json_reply.js';
+import { measureJsonBody, parseJsonBody } from '../../src/ts/gateway/api/encodings/json_body.js';
+import { JsonScanner, PieceParser } from '../../src/ts/gateway/api/encodings/json_pieces.js';
+import { encodeReply } from '../../src/ts/gateway/api/encodings/json_reply.js';
 import { fc } from '../support/seeded.js';
 
 test('the values of a body are counted whatever quotes, escapes and commas its strings hold', (t) => {

@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import type { ServeCluster, ServeProcess } from '../../harness/serve_cluster.js';
-import type { Members } from '../../src/ts/gateway/api/member_routes.js';
+import type { Members } from '../../src/ts/gateway/api/cluster/member_routes.js';
 import { type RequestOptions, Transport } from '../../src/ts/sdk/transport/transport.js';
 import { PHXQUEUE, Run } from '../support/processes.js';
 import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';

@@ -2,7 +2,7 @@
 import { mock } from 'node:test';
 import test, { type ExecutionContext } from 'ava';
 import { SILENT_LOGGER } from '../../src/ts/common/diagnostics/logger.js';
-import { ClusterLists } from '../../src/ts/gateway/api/cluster_lists.js';
+import { ClusterLists } from '../../src/ts/gateway/api/cluster/cluster_lists.js';
 import { mapOfList } from '../../src/ts/protocol/cluster_map.js';
 import {
   type ChangeReply,

@@ -2,7 +2,7 @@ import { mock } from 'node:test';
 import test from 'ava';
 import { SILENT_LOGGER } from '../../src/ts/common/diagnostics/logger.js';
 import { SettingsError } from '../../src/ts/errors.js';
-import { ClusterLists } from '../../src/ts/gateway/api/cluster_lists.js';
+import { ClusterLists } from '../../src/ts/gateway/api/cluster/cluster_lists.js';
 import type { NodeJson } from '../../src/ts/gateway/cluster/schemas.js';
 import { siteWarnings } from '../../src/ts/gateway/cluster/sites.js';
 import {

@@ -1,6 +1,6 @@
 /** Helpers for the tests of clusters with several stores. */
 import type { ServeProcess } from '../../harness/serve_cluster.js';
-import type { Stores } from '../../src/ts/gateway/api/store_routes.js';
+import type { Stores } from '../../src/ts/gateway/api/cluster/store_routes.js';
 import { uinOfKey } from '../../src/ts/protocol/hash.js';
 import { PHXQUEUE, Run } from '../support/processes.js';
 import { until } from '../support/waiting.js';

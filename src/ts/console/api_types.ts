@@ -2,17 +2,17 @@
  * The replies of the HTTP API, derived from the gateway's schemas. `#gateway` stands for the declarations in dist/, so
  * the console's type check reads none of the server's code. Compile the server first.
  */
-import type { MessageJson } from '#gateway/api/message_json.js';
-import type { Page } from '#gateway/api/message_routes.js';
-import type * as queues from '#gateway/api/queue_json.js';
-import type * as schedules from '#gateway/api/schedule_json.js';
+import type { MessageJson } from '#gateway/api/messages/message_json.js';
+import type { Page } from '#gateway/api/messages/message_routes.js';
+import type { Status } from '#gateway/api/messages/status_json.js';
+import type * as queues from '#gateway/api/queues/queue_json.js';
+import type * as schedules from '#gateway/api/schedules/schedule_json.js';
 import type { Static } from '#gateway/api/schema.js';
-import type { Status } from '#gateway/api/status_json.js';
-import type { ChildrenPage } from '#gateway/api/workflow_routes.js';
+import type { ChildrenPage } from '#gateway/api/workflows/workflow_routes.js';
 import type { Key } from '#gateway/auth/key_routes.js';
 
-export type { MoveJson } from '#gateway/api/move_routes.js';
-export type { Store as ListedStore } from '#gateway/api/store_routes.js';
+export type { Store as ListedStore } from '#gateway/api/cluster/store_routes.js';
+export type { MoveJson } from '#gateway/api/queues/move_routes.js';
 export type { Identity, Key } from '#gateway/auth/key_routes.js';
 export type {
   ClusterJson,

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { runRoute } from '../../../src/ts/gateway/api/dispatch.js';
-import { VALUE_BYTES } from '../../../src/ts/gateway/api/json_body.js';
+import { VALUE_BYTES } from '../../../src/ts/gateway/api/encodings/json_body.js';
 
 const BODY = Buffer.from('[1,2,3,4]');
 

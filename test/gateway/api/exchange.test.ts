@@ -5,7 +5,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from 'ava';
 import type { FastifyReply } from 'fastify';
 import type { OperationCall } from '../../../src/ts/gateway/api/operation.js';
-import { acknowledge, SMALL_BYTES_MAX } from '../../../src/ts/gateway/api/settle.js';
+import { acknowledge, SMALL_BYTES_MAX } from '../../../src/ts/gateway/api/receiving/settle.js';
 import { Traffic } from '../../../src/ts/gateway/api/traffic.js';
 import { HttpExchange } from '../../../src/ts/gateway/http/http_exchange.js';
 

@@ -1,8 +1,8 @@
 /** Holds the clients' hand-written types of a message to the gateway's schemas. A difference fails the build. */
 import type * as cli from '../../../src/ts/cli/phxqueue/messages.js';
-import type { Received } from '../../../src/ts/gateway/api/lease_routes.js';
-import type { MessageJson } from '../../../src/ts/gateway/api/message_json.js';
-import type { Page } from '../../../src/ts/gateway/api/message_routes.js';
+import type { MessageJson } from '../../../src/ts/gateway/api/messages/message_json.js';
+import type { Page } from '../../../src/ts/gateway/api/messages/message_routes.js';
+import type { Received } from '../../../src/ts/gateway/api/receiving/lease_routes.js';
 import type { Static } from '../../../src/ts/gateway/api/schema.js';
 import type * as sdk from '../../../src/ts/sdk/wire.js';
 

@@ -1,6 +1,6 @@
 /** The limit on the bytes of the replies that a gateway puts together itself. */
 import test from 'ava';
-import { decompressFitting } from '../../../src/ts/gateway/api/receive.js';
+import { decompressFitting } from '../../../src/ts/gateway/api/receiving/receive.js';
 import type { Call } from '../../../src/ts/gateway/api/route.js';
 import { ROUTES } from '../../../src/ts/gateway/api/routes.js';
 import { gzip } from '../../../src/ts/protocol/compression.js';

@@ -3,8 +3,8 @@
 import { once } from 'node:events';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { LISTING_LIMITS, LISTING_ROUTES, Listings } from '../../../src/ts/gateway/api/listings.js';
-import { QUEUE_ROUTES } from '../../../src/ts/gateway/api/queue_routes.js';
+import { LISTING_LIMITS, LISTING_ROUTES, Listings } from '../../../src/ts/gateway/api/messages/listings.js';
+import { QUEUE_ROUTES } from '../../../src/ts/gateway/api/queues/queue_routes.js';
 import type { Call } from '../../../src/ts/gateway/api/route.js';
 import { readTotals } from '../../../src/ts/gateway/cluster/totals_reader.js';
 import { probeRoutes, SCRAPES_MAX } from '../../../src/ts/gateway/process/probe_routes.js';

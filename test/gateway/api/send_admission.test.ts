@@ -1,7 +1,7 @@
 /** The gateway's admission of sends, in front of a simulated disk and in virtual time. */
 import test from 'ava';
 import { sleep } from '../../../src/ts/common/time/environment.js';
-import { SendAdmission } from '../../../src/ts/gateway/api/send_admission.js';
+import { SendAdmission } from '../../../src/ts/gateway/api/sending/send_admission.js';
 import { like } from '../../support/like.js';
 import { VirtualClock } from '../../support/virtual_clock.js';
 

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { Exchange } from '../../../src/ts/gateway/api/exchange.js';
 import type { OperationCall } from '../../../src/ts/gateway/api/operation.js';
-import { receiveMessages } from '../../../src/ts/gateway/api/receive.js';
+import { receiveMessages } from '../../../src/ts/gateway/api/receiving/receive.js';
 import { Traffic } from '../../../src/ts/gateway/api/traffic.js';
 
 class BodilessExchange extends Exchange {

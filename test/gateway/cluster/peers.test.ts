@@ -2,7 +2,7 @@
 
 import test, { type ExecutionContext } from 'ava';
 import { lineLogger, SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
-import { ClusterLists } from '../../../src/ts/gateway/api/cluster_lists.js';
+import { ClusterLists } from '../../../src/ts/gateway/api/cluster/cluster_lists.js';
 import { ClusterClock } from '../../../src/ts/gateway/cluster_clock.js';
 import { watchPeerTopology } from '../../../src/ts/gateway/process/peer_topology.js';
 import {

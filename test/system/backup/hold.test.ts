@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { saveBackup } from '../../../src/ts/backup/file.js';
 import { assert } from '../../../src/ts/errors.js';
-import type { Relays } from '../../../src/ts/gateway/api/relay_routes.js';
+import type { Relays } from '../../../src/ts/gateway/api/outbox/relay_routes.js';
 import type { ClusterJson } from '../../../src/ts/gateway/cluster/schemas.js';
 import { restoreBackup } from '../../../src/ts/restore/from_backup.js';
 import { recover } from '../../../src/ts/restore/recover.js';

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import { saveBackup } from '../../../src/ts/backup/file.js';
 import { assert } from '../../../src/ts/errors.js';
-import type { Relays } from '../../../src/ts/gateway/api/relay_routes.js';
+import type { Relays } from '../../../src/ts/gateway/api/outbox/relay_routes.js';
 import type { CreateQueueOptions, Queue } from '../../../src/ts/index.js';
 import { outbox } from '../../../src/ts/postgres.js';
 import { restoreBackup } from '../../../src/ts/restore/from_backup.js';

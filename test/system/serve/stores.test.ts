@@ -1,8 +1,8 @@
 /** One cluster of two stores with one node each. The tests build on each other. */
 import test from 'ava';
 import { startJoining } from '../../../harness/serve_stores.js';
-import type { Members } from '../../../src/ts/gateway/api/member_routes.js';
-import type { Stores } from '../../../src/ts/gateway/api/store_routes.js';
+import type { Members } from '../../../src/ts/gateway/api/cluster/member_routes.js';
+import type { Stores } from '../../../src/ts/gateway/api/cluster/store_routes.js';
 import type { ClusterJson, ReconciliationJson, UpgradeJson } from '../../../src/ts/gateway/cluster/schemas.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import { connect } from '../../../src/ts/sdk/client.js';

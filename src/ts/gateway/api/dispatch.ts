@@ -1,10 +1,11 @@
 /** Takes a request to its operation. The steps are the same over HTTP and on a stream. */
+
+import { measureJsonBody, parseJsonBody, VALUE_BYTES } from './encodings/json_body.js';
+import { decodeProtobuf } from './encodings/protobuf.js';
 import type { Exchange } from './exchange.js';
-import { measureJsonBody, parseJsonBody, VALUE_BYTES } from './json_body.js';
-import { LISTING_ROUTES } from './listings.js';
+import { LISTING_ROUTES } from './messages/listings.js';
 import { type Caller, isAdministrative } from './operation.js';
 import { ApiError } from './problem.js';
-import { decodeProtobuf } from './protobuf.js';
 import type { GatewayContext, RequestHead, Route } from './route.js';
 import { NO_FIELDS, parseQuery, type SchemaCompiler, validate, validateLoosely } from './validation.js';
 

@@ -6,7 +6,7 @@ import type { Change } from '../../store_client/queues/admin/change.js';
 import { TIMEOUT_MS, type WaitingCaller } from '../../store_client/queues/connection/connection.js';
 import type { NewLeases } from '../../store_client/queues/receiving/receiver.js';
 import { ApiError, overloaded } from './problem.js';
-import type { AdmittedSend, SendAdmission } from './send_admission.js';
+import type { AdmittedSend, SendAdmission } from './sending/send_admission.js';
 import type { Traffic } from './traffic.js';
 
 /** The memory that a request needs besides its body and its reply. This bounds the number of requests. */

@@ -6,7 +6,7 @@
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import type { Exchange } from './exchange.js';
 import { ApiError } from './problem.js';
-import type { PubSender } from './pub_sender.js';
+import type { PubSender } from './sending/pub_sender.js';
 
 /** What a caller may do. `any` stands for at least one of the others. */
 export type Right = 'send' | 'receive' | 'read' | 'monitor' | 'control' | 'admin' | 'any';

@@ -11,8 +11,8 @@ import type { Topology } from '../../store_client/queues/connection/connection.j
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import type { ClusterClock } from '../cluster_clock.js';
 import type { Caller, OperationCall, Right } from './operation.js';
-import type { PubSender } from './pub_sender.js';
 import type { Static, TObject, TSchema } from './schema.js';
+import type { PubSender } from './sending/pub_sender.js';
 import type { Traffic } from './traffic.js';
 
 /**

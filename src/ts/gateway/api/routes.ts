@@ -1,22 +1,22 @@
 /** The route table. */
-import { BACKUP_ROUTE } from './backup_route.js';
-import { GROUP_ROUTES } from './group_routes.js';
-import { LEASE_ROUTES } from './lease_routes.js';
-import { MEMBER_ROUTES } from './member_routes.js';
-import { MESSAGE_ROUTES } from './message_routes.js';
-import { MOVE_ROUTES } from './move_routes.js';
-import { QUEUE_ROUTES } from './queue_routes.js';
-import { RELAY_ROUTES } from './relay_routes.js';
-import { RESUME_ROUTES } from './resume_routes.js';
+import { BACKUP_ROUTE } from './cluster/backup_route.js';
+import { MEMBER_ROUTES } from './cluster/member_routes.js';
+import { RESUME_ROUTES } from './cluster/resume_routes.js';
+import { STORE_ROUTES } from './cluster/store_routes.js';
+import { MESSAGE_ROUTES } from './messages/message_routes.js';
+import { RELAY_ROUTES } from './outbox/relay_routes.js';
+import { SOURCE_ROUTES } from './outbox/source_routes.js';
+import { GROUP_ROUTES } from './queues/group_routes.js';
+import { MOVE_ROUTES } from './queues/move_routes.js';
+import { QUEUE_ROUTES } from './queues/queue_routes.js';
+import { TESTING_ROUTES } from './queues/testing_routes.js';
+import { LEASE_ROUTES } from './receiving/lease_routes.js';
 import type { Route } from './route.js';
-import { SCHEDULE_PREVIEW_ROUTE } from './schedule_preview_route.js';
-import { SCHEDULE_ROUTES } from './schedule_routes.js';
-import { SEND_ROUTES } from './send_routes.js';
-import { SOURCE_ROUTES } from './source_routes.js';
-import { STORE_ROUTES } from './store_routes.js';
-import { TESTING_ROUTES } from './testing_routes.js';
-import { WAITING_SEND_ROUTES } from './waiting_send_routes.js';
-import { WORKFLOW_ROUTES } from './workflow_routes.js';
+import { SCHEDULE_PREVIEW_ROUTE } from './schedules/schedule_preview_route.js';
+import { SCHEDULE_ROUTES } from './schedules/schedule_routes.js';
+import { SEND_ROUTES } from './sending/send_routes.js';
+import { WAITING_SEND_ROUTES } from './sending/waiting_send_routes.js';
+import { WORKFLOW_ROUTES } from './workflows/workflow_routes.js';
 
 /** The routes that every gateway serves. */
 export const ROUTES: readonly Route[] = [

@@ -4,9 +4,9 @@ import { FairBudget } from '../../common/throttling/fair_budget.js';
 import { PROCESS_ENVIRONMENT } from '../../common/time/environment.js';
 import { ClusterClock } from '../cluster_clock.js';
 import type { Exchange } from './exchange.js';
-import { Listings } from './listings.js';
+import { Listings } from './messages/listings.js';
 import { ApiError, overloaded } from './problem.js';
-import { SendAdmission } from './send_admission.js';
+import { SendAdmission } from './sending/send_admission.js';
 
 /**
  * The sends that a gateway works on at once, by the size of their bodies. A send in flight takes several

@@ -4,7 +4,7 @@ import { type GlobalConfig, loadGlobalConfig, type TopicFiles } from '../../conf
 import { configError } from '../../config/report.js';
 import { ConfigWatch } from '../../config/watch.js';
 import type { Topology } from '../../store_client/queues/connection/connection.js';
-import type { PubFiles } from '../api/pub_sender.js';
+import type { PubFiles } from '../api/sending/pub_sender.js';
 
 /** Selects a topic. Paths are relative to the working directory. */
 export interface FileSettings {

@@ -12,7 +12,7 @@ import {
 } from '../../protocol/queues/push.js';
 import { Count, formatInstant, instant, Name } from '../api/fields.js';
 import { ApiError, invalidField } from '../api/problem.js';
-import { ignoredFields } from '../api/queue_json.js';
+import { ignoredFields } from '../api/queues/queue_json.js';
 import { Reply, type Route, route } from '../api/route.js';
 import { type Static, Type } from '../api/schema.js';
 import type { PushService } from './push_service.js';

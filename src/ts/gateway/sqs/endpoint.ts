@@ -5,9 +5,9 @@
 import { randomUUID } from 'node:crypto';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { errorStack } from '../../errors.js';
+import { measureJsonBody, parseJsonBody } from '../api/encodings/json_body.js';
+import { encodeReply } from '../api/encodings/json_reply.js';
 import type { Exchange } from '../api/exchange.js';
-import { measureJsonBody, parseJsonBody } from '../api/json_body.js';
-import { encodeReply } from '../api/json_reply.js';
 import { ApiError, RateLimitError } from '../api/problem.js';
 import type { GatewayContext } from '../api/route.js';
 import { validate } from '../api/validation.js';

@@ -14,7 +14,7 @@ import type { Caller } from '../api/operation.js';
 import { requireRight } from '../api/operation.js';
 import { problemOf } from '../api/problem.js';
 import type { GatewayContext } from '../api/route.js';
-import { sendMessages, toApiMessage } from '../api/send.js';
+import { sendMessages, toApiMessage } from '../api/sending/send.js';
 import { checkParameter } from './errors.js';
 import { MoveReturns } from './move_returns.js';
 import type { MoveTask, Queues, SqsQueue } from './queues.js';

@@ -5,7 +5,7 @@ import { parseMessageId } from '../../protocol/queues/ids.js';
 import { BODY_BYTES_MAX, HEADER_OVERHEAD_BYTES, HEADERS_BYTES_MAX } from '../../protocol/queues/limits.js';
 import { DELAY_S_MAX, isFifo } from '../../protocol/queues/settings.js';
 import { Type } from '../api/schema.js';
-import { type ApiMessage, sendMessages, toApiMessage } from '../api/send.js';
+import { type ApiMessage, sendMessages, toApiMessage } from '../api/sending/send.js';
 import { type Action, queueAction, type SqsCall, type Structure, structure } from './action.js';
 import { type Outcome, onlyOutcome, runBatch, runValid } from './batch.js';
 import { checkParameter, required, SqsError } from './errors.js';

@@ -5,7 +5,7 @@ import type { QueueEntry } from '../../protocol/messages.js';
 import { checkSameQueue } from '../../protocol/queues/change_stamp.js';
 import type { NewLeases } from '../../store_client/queues/receiving/receiver.js';
 import { type AttemptTimes, Exchange } from '../api/exchange.js';
-import type { ReceiveInput } from '../api/receive.js';
+import type { ReceiveInput } from '../api/receiving/receive.js';
 import type { Call } from '../api/route.js';
 import type { Traffic } from '../api/traffic.js';
 import type { Handle, Handles } from './handles.js';

@@ -16,11 +16,11 @@ import { SettleAction } from '../../protocol/queues/methods.js';
 import { mayBeStale } from '../../store_client/queues/catalog/catalog_client.js';
 import type { PartitionOutcome } from '../../store_client/queues/sending/sender.js';
 import type { SettleResults } from '../../store_client/queues/settling/settler.js';
-import { VALUE_BYTES } from '../api/json_body.js';
+import { VALUE_BYTES } from '../api/encodings/json_body.js';
+import { invalidPayload } from '../api/encodings/protobuf.js';
 import type { OperationCall } from '../api/operation.js';
 import { ApiError, invalidField, type Problem, problemOf } from '../api/problem.js';
-import { invalidPayload } from '../api/protobuf.js';
-import { type LeasedMessages, type ReceiveInput, releaseIfUndelivered } from '../api/receive.js';
+import { type LeasedMessages, type ReceiveInput, releaseIfUndelivered } from '../api/receiving/receive.js';
 import type { Call, GatewayContext } from '../api/route.js';
 import {
   type ApiMessage,
@@ -30,8 +30,8 @@ import {
   pathInBatch,
   send,
   toSequence,
-} from '../api/send.js';
-import { sentReply } from '../api/send_routes.js';
+} from '../api/sending/send.js';
+import { sentReply } from '../api/sending/send_routes.js';
 import type { StreamExchange } from './exchange.js';
 import { closedHandle, type Handle } from './handles.js';
 

@@ -1,9 +1,9 @@
 /** The route that admits each kind of call. A call therefore has the fields, rights and limits of its HTTP route. */
 import { FrameKind } from '../../common/stream/stream_frames.js';
 import { assert } from '../../errors.js';
-import { receivedReply, WATCH_ROUTE } from '../api/lease_routes.js';
-import { withBodiesAsBytes } from '../api/protobuf.js';
-import { readMessages, receiveLeases } from '../api/receive.js';
+import { withBodiesAsBytes } from '../api/encodings/protobuf.js';
+import { receivedReply, WATCH_ROUTE } from '../api/receiving/lease_routes.js';
+import { readMessages, receiveLeases } from '../api/receiving/receive.js';
 import type { Call, Route } from '../api/route.js';
 import { ROUTES } from '../api/routes.js';
 import type { StreamExchange, SubscribeCall } from './exchange.js';

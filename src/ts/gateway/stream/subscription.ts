@@ -1,9 +1,9 @@
 /** The stream's side of a subscription. It is admitted once, like a receive, and then writes a reply for each delivery. */
 import { FrameKind } from '../../common/stream/stream_frames.js';
 import type { Delivery, Subscription } from '../../store_client/queues/receiving/subscription.js';
-import { receivedReply } from '../api/lease_routes.js';
 import { invalidField } from '../api/problem.js';
-import { admitReceive, readMessages } from '../api/receive.js';
+import { receivedReply } from '../api/receiving/lease_routes.js';
+import { admitReceive, readMessages } from '../api/receiving/receive.js';
 import type { Answer, StreamCalls } from './calls.js';
 import type { StreamExchange, SubscribeCall, SubscribeHandler } from './exchange.js';
 import { HandleReply, recordsReply } from './records.js';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { PHXQUEUE } from '../../../../harness/serve_cluster.js';
-import type { Members } from '../../../../src/ts/gateway/api/member_routes.js';
+import type { Members } from '../../../../src/ts/gateway/api/cluster/member_routes.js';
 import type { Node } from '../node.js';
 import { eventually, tolerate } from '../workload.js';
 import type { Fault, Scene } from './fault.js';

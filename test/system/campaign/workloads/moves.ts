@@ -1,6 +1,6 @@
 /** Moves the queues of the other workloads between the stores. */
 import assert from 'node:assert/strict';
-import type { MovesJson } from '../../../../src/ts/gateway/api/move_routes.js';
+import type { MovesJson } from '../../../../src/ts/gateway/api/queues/move_routes.js';
 import { type Context, eventually, request, tolerate, type Workload } from '../workload.js';
 
 /** Every move ends, and unless it was cancelled, its partition is then in the target. */

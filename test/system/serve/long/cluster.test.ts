@@ -3,7 +3,7 @@ import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
 import type { ServeCluster, ServeProcess } from '../../../../harness/serve_cluster.js';
-import type { Members } from '../../../../src/ts/gateway/api/member_routes.js';
+import type { Members } from '../../../../src/ts/gateway/api/cluster/member_routes.js';
 import { members, Orders, request, untilMembers } from '../../../serve/fixture.js';
 import { startCluster } from '../../../support/processes.js';
 import { hasIpv6 } from '../../../support/resolver.js';

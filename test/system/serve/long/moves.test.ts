@@ -4,7 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import type { ServeCluster, ServeProcess } from '../../../../harness/serve_cluster.js';
 import { addStore, startFirstNode, startJoining } from '../../../../harness/serve_stores.js';
-import type { MovesJson } from '../../../../src/ts/gateway/api/move_routes.js';
+import type { MovesJson } from '../../../../src/ts/gateway/api/queues/move_routes.js';
 import { connect } from '../../../../src/ts/sdk/client.js';
 import { loadRelease } from '../../../compat/serve/released_programs.js';
 import { Orders, request } from '../../../serve/fixture.js';

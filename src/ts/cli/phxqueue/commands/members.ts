@@ -1,7 +1,7 @@
 /** `phxqueue cluster members`: lists, adds, replaces and removes the nodes of a cluster. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
-import type { Members } from '../../../gateway/api/member_routes.js';
+import type { Members } from '../../../gateway/api/cluster/member_routes.js';
 import { type Api, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, findCommand, makeDefault } from '../command.js';
 import { warnIfGiven } from '../ignored_flags.js';

@@ -2,8 +2,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Option } from 'commander';
 import { RESTORED_WORKFLOWS_MAX, RESUME_ADVICE } from '../../../common/queue_api/restore_hold.js';
-import type { Relay, Relays } from '../../../gateway/api/relay_routes.js';
-import type { RestoredWorkflows } from '../../../gateway/api/resume_routes.js';
+import type { RestoredWorkflows } from '../../../gateway/api/cluster/resume_routes.js';
+import type { Relay, Relays } from '../../../gateway/api/outbox/relay_routes.js';
 import { PhxQueueError } from '../../../sdk/errors.js';
 import { formatCount } from '../../table.js';
 import { type Api, withApi } from '../api.js';

@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
 import { UsageError } from '../../../common/options/command_line.js';
 import { splitList } from '../../../common/options/typed_values.js';
-import type { Store, Stores } from '../../../gateway/api/store_routes.js';
+import type { Store, Stores } from '../../../gateway/api/cluster/store_routes.js';
 import { type Api, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, findCommand, makeDefault } from '../command.js';
 import { warnIfGiven } from '../ignored_flags.js';

@@ -1,0 +1,72 @@
+/** The routes with which an operator ends the hold of a restored cluster. */
+import { RESTORED_WORKFLOWS_MAX } from '../../../common/queue_api/restore_hold.js';
+import { Count } from '../fields.js';
+import { relayJson } from '../outbox/relay_routes.js';
+import { ApiError } from '../problem.js';
+import { type Route, route } from '../route.js';
+import { type Static, Type } from '../schema.js';
+
+const WORKFLOWS_DEFAULT = 100;
+/** The most relays that a refusal names. */
+const NAMED_RELAYS_MAX = 10;
+
+const RestoredWorkflows = Type.Object({
+  count: Count,
+  workflows: Type.Array(Type.Object({ queue: Type.String(), group: Type.String(), id: Type.String() }), {
+    description: 'The first `limit` of them.',
+  }),
+});
+
+/** The reply of `GET /v1/backup/workflows`. */
+export type RestoredWorkflows = Static<typeof RestoredWorkflows>;
+
+const listRestoredWorkflows = route({
+  method: 'GET',
+  url: '/v1/backup/workflows',
+  name: 'listRestoredWorkflows',
+  summary: 'List the unfinished workflows of a held cluster that the lost cluster may have continued',
+  access: { right: 'admin', on_queue: false },
+  query: Type.Object({
+    limit: Type.Optional(Type.Integer({ minimum: 0, maximum: RESTORED_WORKFLOWS_MAX, default: WORKFLOWS_DEFAULT })),
+  }),
+  replies: { 200: RestoredWorkflows },
+  async handle({ client, exchange: { signal }, query: { limit = WORKFLOWS_DEFAULT } }): Promise<RestoredWorkflows> {
+    return client.restore.workflows(await client.restore.state({ signal }), limit, { signal });
+  },
+});
+
+const resumeCluster = route({
+  method: 'POST',
+  url: '/v1/backup/resume',
+  name: 'resumeCluster',
+  summary: 'End the hold of a restored cluster',
+  access: { right: 'admin', on_queue: false },
+  body: Type.Object({
+    incarnation: Type.String({
+      maxLength: 256,
+      description: 'From `GET /v1/relays`. It keeps a late request from ending the hold of a later restore.',
+    }),
+    force: Type.Optional(Type.Boolean({ default: false, description: 'Resume although a relay has not caught up.' })),
+  }),
+  replies: { 200: Type.Object({ resumed: Type.Boolean({ description: 'False if the cluster was not held.' }) }) },
+  async handle({ client, exchange, body }) {
+    const options = await exchange.beginChange();
+    const restore = await client.restore.state(options);
+    if (restore.held_stores.length === 0) return { resumed: false };
+    if (restore.incarnation !== body.incarnation)
+      throw new ApiError('conflict', 'the cluster has been restored since this incarnation was read', 'incarnation');
+    const relays = body.force ? [] : await client.restore.relays(options);
+    const behind = relays
+      .map((relay) => relayJson(relay, restore, client.now_ms()))
+      .filter(({ state }) => state !== 'caught_up');
+    if (behind.length > 0) {
+      const named = behind.slice(0, NAMED_RELAYS_MAX).map(({ name, state }) => `"${name}" is ${state}`);
+      throw new ApiError('conflict', `not every relay has caught up (${named.join(', ')}): wait, or set force`);
+    }
+    await client.restore.resume(restore, options);
+    return { resumed: true };
+  },
+});
+
+/** The routes of this file. */
+export const RESUME_ROUTES: readonly Route[] = [listRestoredWorkflows, resumeCluster];

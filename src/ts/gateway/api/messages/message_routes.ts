@@ -1,0 +1,455 @@
+/** The routes that show and remove messages and dead letters without leasing them. */
+import {
+  BATCH_BYTES_MAX,
+  BATCH_MESSAGES_MAX,
+  checkKey,
+  REASON_BYTES_MAX,
+  RECEIVE_WAIT_MS_MAX,
+} from '../../../protocol/queues/limits.js';
+import { LISTED_STATES, OUTCOMES } from '../../../protocol/queues/methods.js';
+import { DEFAULT_GROUP } from '../../../protocol/queues/settings.js';
+import { leaseGroups, removeDeadLetters } from '../../../store_client/queues/admin/dead_letter_removal.js';
+import {
+  type ListOptions,
+  type MessagePage,
+  ScanTotals,
+  sizeOfPage,
+} from '../../../store_client/queues/inspecting/message_pages.js';
+import type { FoundMessage, MessageSelector } from '../../../store_client/queues/inspecting/status_client.js';
+import type { QueueClient } from '../../../store_client/queues/queue_client.js';
+import { listOfMessages } from '../encodings/json_reply.js';
+import {
+  Count,
+  duration,
+  GroupOrDefault,
+  instant,
+  Name,
+  Next,
+  PAGE_QUERY,
+  parseInstant,
+  QueueParams,
+  shortText,
+} from '../fields.js';
+import { requireGroup } from '../group_rights.js';
+import type { Caller } from '../operation.js';
+import { requireRight } from '../operation.js';
+import { ABORT_FIELDS } from '../outbox/source_rows.js';
+import { ApiError, invalidField } from '../problem.js';
+import { decompressFitting } from '../receiving/receive.js';
+import { type Call, type Route, route } from '../route.js';
+import { type Static, Type } from '../schema.js';
+import { MESSAGE_FIELDS, messageJson } from './message_json.js';
+import { Status, statusJson } from './status_json.js';
+
+const PAGE_SIZE = 100;
+const STATUS_TAG_LENGTH_MAX = 64;
+const READ = { right: 'read', on_queue: true, by_group: true } as const;
+const CONTROL = { right: 'control', on_queue: true } as const;
+const ADMIN = { right: 'admin', on_queue: true } as const;
+
+/** The schema of a page of messages. */
+export const Page = Type.Object({
+  messages: Type.Array(Type.Object({ ...MESSAGE_FIELDS, ...Status.properties }, { title: 'ListedMessage' })),
+  next: Next,
+  ...Type.AllOptional({
+    scanned: Type.Integer({
+      description: 'With `contains` or `kind`: the number of messages of the state that this request has examined.',
+    }),
+  }),
+});
+const Contains = shortText(
+  "Selects the messages that have this text in their body, their key or a header's value, also with the escapes of " +
+    'JSON. It ignores the case of ASCII letters. A page may be short or empty without being the last.',
+);
+const Kind = shortText(
+  'Selects the messages whose header `phxqueue-kind` has this value. A page may be short or empty without being the last.',
+);
+const Reason = Type.String({
+  minLength: 1,
+  maxLength: REASON_BYTES_MAX,
+  description: 'Selects the dead letters whose last error, without its stack, contains this text.',
+});
+const KEY_FILTER = {
+  key: shortText('Selects the messages with this key. Without `tenant`, they have no tenant.'),
+  tenant: shortText('Selects the messages of this tenant.'),
+};
+const MessageParams = Type.Object({ queue: Name, id: Type.String() });
+
+const listMessages = route({
+  method: 'GET',
+  url: '/v1/queues/:queue/messages',
+  name: 'listMessages',
+  summary: "List a group's messages in one state, or those that it has finished",
+  access: READ,
+  params: QueueParams,
+  query: Type.Object({
+    ...Type.AllOptional({
+      group: GroupOrDefault,
+      state: Type.Enum([...LISTED_STATES, 'settled'], {
+        default: 'ready',
+        description: '`settled` lists the finished messages of the history. `outcome` and `order=desc` imply it.',
+      }),
+      outcome: Type.Enum(OUTCOMES, { description: 'Selects the finished messages with this outcome.' }),
+      order: Type.Enum(['asc', 'desc'], {
+        default: 'asc',
+        description: 'Finished messages are sorted by the time at which the group finished them.',
+      }),
+      ...KEY_FILTER,
+      waiting_step: shortText('Selects the workflows that wait at this step. It implies the state `delayed`.'),
+      contains: Contains,
+      kind: Kind,
+    }),
+    ...PAGE_QUERY,
+  }),
+  replies: { 200: Page },
+  async handle({ client, caller, params: { queue }, query }) {
+    if (caller.may('read', queue)) return pageJson(await client.admin.listMessages(queue, query));
+    const { group = DEFAULT_GROUP } = query;
+    requireGroup(caller, 'read', queue, group);
+    return pageJson(await client.admin.listMessages(queue, { ...query, group }));
+  },
+});
+
+/** The schema of a message with its status in each group. */
+export const MessageWithStatus = Type.Object({ ...MESSAGE_FIELDS, groups: Type.Array(Status) });
+const WAIT_QUERY = Type.AllOptional({
+  group: Type.String({ ...Name, description: 'The group that `wait_ms` waits for. The default is "default".' }),
+  wait_ms: Type.Integer({
+    minimum: 0,
+    maximum: RECEIVE_WAIT_MS_MAX,
+    default: 0,
+    description: 'How long to wait until the group has an `outcome`. After that, the reply has the status as it is.',
+  }),
+  steps_since: instant('Leaves out `carried`, and the `steps` that were recorded up to this time.'),
+});
+
+const getMessage = route({
+  method: 'GET',
+  url: '/v1/queues/:queue/messages/:id',
+  name: 'getMessage',
+  summary: 'Show a message and its status in each group, or wait for its outcome',
+  access: READ,
+  params: MessageParams,
+  query: Type.Object(WAIT_QUERY),
+  replies: { 200: MessageWithStatus },
+  handle: (call) => showMessage(call, call.params.id),
+});
+
+const getMessageByDedupId = route({
+  method: 'GET',
+  url: '/v1/queues/:queue/messages/by-dedup-id',
+  name: 'getMessageByDedupId',
+  summary: 'Show the message that was sent with a `dedup_id`, while the queue remembers that id',
+  access: READ,
+  params: QueueParams,
+  query: Type.Object({
+    dedup_id: shortText('The `dedup_id` of the message.'),
+    ...Type.AllOptional({
+      key: shortText('The key of the message, if it has one.'),
+      tenant: shortText('The tenant of the message, if it has one.'),
+    }),
+    ...WAIT_QUERY,
+  }),
+  replies: { 200: MessageWithStatus },
+  handle: (call) => showMessage(call, call.query),
+});
+
+const followStatus = route({
+  method: 'GET',
+  url: '/v1/queues/:queue/messages/:id/status',
+  name: 'followStatus',
+  summary: "Show a message's status in one group, or wait until it changes",
+  access: READ,
+  params: MessageParams,
+  query: Type.Object(
+    Type.AllOptional({
+      group: GroupOrDefault,
+      changed_from: Type.String({
+        maxLength: STATUS_TAG_LENGTH_MAX,
+        description: 'The `status_tag` of the previous reply. Without it, the reply comes at once.',
+      }),
+      wait_ms: Type.Integer({
+        minimum: 0,
+        maximum: RECEIVE_WAIT_MS_MAX,
+        default: 0,
+        description: 'How long to wait for another tag or an `outcome`. After that, the reply has the status as it is.',
+      }),
+    }),
+  ),
+  replies: {
+    200: Type.Object({
+      ...Status.properties,
+      ...Type.AllOptional({
+        status_tag: Type.String({
+          description:
+            'Changes with the status, except for its times and its `steps`. During a failover it may be absent.',
+        }),
+      }),
+    }),
+  },
+  async handle({ client, caller, params: { queue, id }, query, exchange }) {
+    const { group = DEFAULT_GROUP, changed_from = '' } = query;
+    requireGroup(caller, 'read', queue, group);
+    const wait_ms = (changed_from !== '' && query.wait_ms) || 1;
+    const { groups } = await exchange.whileWaiting(queue, () =>
+      client.status.awaitOutcome(queue, id, { group, wait_ms, changed_from, signal: exchange.signal }),
+    );
+    const status = groups.find((each) => each.group === group);
+    if (status === undefined) throw new ApiError('group_not_found', `the group "${group}" has been deleted`);
+    return { ...statusJson(status), status_tag: status.details?.status_tag || undefined };
+  },
+});
+
+const rescheduleMessage = route({
+  method: 'POST',
+  url: '/v1/queues/:queue/messages/:id/reschedule',
+  name: 'rescheduleMessage',
+  summary: 'Run a delayed, retrying or suspended message now, or move its time',
+  access: CONTROL,
+  params: MessageParams,
+  body: Type.Object(
+    Type.AllOptional({
+      delay_ms: duration('The new wait, from now. 0 makes the message ready at once.'),
+      deliver_at: instant('The new time, instead of `delay_ms`.'),
+      group: Type.String({ ...Name, description: 'The group whose retry moves. The default is every group.' }),
+      waiting_step: shortText("Moves only the workflow's wait or backoff of this name."),
+      generation: Type.Integer({
+        ...Count,
+        maximum: Number.MAX_SAFE_INTEGER,
+        description: 'With `waiting_step`: moves it only in this generation of the workflow.',
+      }),
+    }),
+    {
+      description:
+        'The delay with which a message was sent always moves for all groups. In a queue with several groups, ' +
+        'a wait for a signal or for children moves only with `group` or `waiting_step`.',
+    },
+  ),
+  replies: { 200: Type.Object({ count: Type.Integer({ description: 'The number of waits that have moved.' }) }) },
+  async handle(call) {
+    const { delay_ms, deliver_at, group, waiting_step, generation } = call.body;
+    if (generation !== undefined && waiting_step === undefined) throw invalidField('generation', 'needs waiting_step');
+    if ((delay_ms === undefined) === (deliver_at === undefined)) {
+      throw invalidField(
+        'delay_ms',
+        deliver_at === undefined ? 'or deliver_at is required' : 'must not be set with deliver_at',
+      );
+    }
+    const time = deliver_at === undefined ? { delay_ms } : { deliver_at_ms: parseInstant(deliver_at, 'deliver_at') };
+    const { queue, id } = call.params;
+    const count = await call.client.status.reschedule(
+      queue,
+      id,
+      { group, waiting_step, generation, ...time },
+      await call.exchange.beginChange(),
+    );
+    if (count > 0) return { count };
+    if (waiting_step !== undefined)
+      throw new ApiError('conflict', `the message does not wait at step "${waiting_step}": see its status`);
+    const remedy = group === undefined ? ', and name the group to end a wait for a signal or for children' : '';
+    throw new ApiError('conflict', `the message waits neither for a delay nor for a retry: see its status${remedy}`);
+  },
+});
+
+const cancelMessage = route({
+  method: 'DELETE',
+  url: '/v1/queues/:queue/messages/:id',
+  name: 'cancelMessage',
+  summary: 'Remove a message for all groups, in any state',
+  access: CONTROL,
+  params: MessageParams,
+  replies: { 204: null },
+  handle: async (call) =>
+    call.client.admin.cancelMessage(call.params.queue, call.params.id, await call.exchange.beginChange()),
+});
+
+const AbortResult = Type.Object({
+  ...MessageWithStatus.properties,
+  abort_applied: Type.Boolean({
+    description: 'False if the message had already finished, or has moved to the `dead_letter_queue`.',
+  }),
+});
+
+const abortMessage = route({
+  method: 'POST',
+  url: '/v1/queues/:queue/messages/:id/abort',
+  name: 'abortMessage',
+  summary: 'End a waiting or dead message, or ask the handler of a running one to stop',
+  access: CONTROL,
+  params: MessageParams,
+  body: Type.Object(ABORT_FIELDS, {
+    description: 'A message that a group has finished stays as it is there, unless it is a dead letter.',
+  }),
+  replies: { 200: AbortResult },
+  async handle(call) {
+    const { queue, id } = call.params;
+    const stored = await call.client.status.abort(queue, id, call.body, await call.exchange.beginChange());
+    return { ...withStatusJson(stored, stored.groups), abort_applied: stored.abort_applied };
+  },
+});
+
+const listDeadLetters = route({
+  method: 'GET',
+  url: '/v1/queues/:queue/dead-letters',
+  name: 'listDeadLetters',
+  summary: 'List the dead letters of one group, or of all groups',
+  access: READ,
+  params: QueueParams,
+  query: Type.Object({
+    ...Type.AllOptional({ group: Name, reason: Reason, ...KEY_FILTER, contains: Contains, kind: Kind }),
+    ...PAGE_QUERY,
+  }),
+  replies: { 200: Page },
+  async handle({ client, caller, params: { queue }, query }) {
+    if (query.group === undefined) return pageJson(await deadLettersOfAllGroups(client, caller, queue, query));
+    requireGroup(caller, 'read', queue, query.group);
+    return pageJson(await client.admin.listMessages(queue, { state: 'dead', ...query }));
+  },
+});
+
+const listWorkers = route({
+  method: 'GET',
+  url: '/v1/queues/:queue/groups/:group/workers',
+  name: 'listWorkers',
+  summary: 'List up to 1,000 of the workers that have received from a group in the last 30 s, sorted by name',
+  access: { right: 'monitor', on_queue: true },
+  params: Type.Object({ queue: Name, group: Name }),
+  replies: { 200: Type.Object({ workers: Type.Array(Type.Object({ name: Type.String() })) }) },
+  async handle({ client, params: { queue, group } }) {
+    return { workers: (await client.status.listWorkers(queue, group)).map((name) => ({ name })) };
+  },
+});
+
+const REDRIVE_FIELDS = {
+  from_step: shortText('Removes this step and the later ones that could depend on it from each journal that has it.'),
+  new_keys: Type.Boolean({
+    description:
+      'Gives the messages new keys, so that their work takes effect again. Recorded steps stay. Needs `stable_keys`.',
+  }),
+};
+
+function removalRoute(action: 'redrive' | 'drop', summary: string): Route {
+  return route({
+    method: 'POST',
+    url: `/v1/queues/:queue/dead-letters/${action}`,
+    name: `${action}DeadLetters`,
+    summary,
+    access: ADMIN,
+    params: QueueParams,
+    body: Type.Object(
+      Type.AllOptional({
+        ids: Type.Array(Type.String(), { maxItems: BATCH_MESSAGES_MAX }),
+        all: Type.Boolean({ description: 'Selects all dead letters, instead of `ids`.' }),
+        reason: Reason,
+        group: Name,
+        ...(action === 'redrive' ? REDRIVE_FIELDS : ({} as typeof REDRIVE_FIELDS)),
+      }),
+      { description: 'Without `group`, the request applies to every group.' },
+    ),
+    replies: { 200: Type.Object({ count: Count }) },
+    async handle(call) {
+      const { client, caller } = call;
+      const { ids, all = false, reason, group, from_step, new_keys } = call.body;
+      if (all && ids !== undefined) throw invalidField('ids', 'must not be set with all');
+      if (!all && ids === undefined && reason === undefined) throw invalidField('ids', 'or all or reason is required');
+      const options = await call.exchange.beginChange();
+      const checkSource = (source: string): void => requireRight(caller, 'admin', source);
+      const removal = { action, group, ids, reason, from_step, new_keys, checkSource };
+      return { count: await removeDeadLetters(client, call.params.queue, removal, options) };
+    },
+  });
+}
+
+/** The routes of this file. */
+export const MESSAGE_ROUTES: readonly Route[] = [
+  listMessages,
+  getMessage,
+  getMessageByDedupId,
+  followStatus,
+  rescheduleMessage,
+  abortMessage,
+  cancelMessage,
+  listDeadLetters,
+  listWorkers,
+  removalRoute('redrive', 'Deliver dead letters again with their attempts reset, also from the `dead_letter_queue`'),
+  removalRoute('drop', 'Delete dead letters'),
+];
+
+async function showMessage(
+  {
+    client,
+    caller,
+    params: { queue },
+    query,
+    exchange,
+  }: Call<{ queue: string }, { group?: string; wait_ms?: number; steps_since?: string }>,
+  which: MessageSelector,
+): Promise<Static<typeof MessageWithStatus>> {
+  const { group = DEFAULT_GROUP, wait_ms = 0, steps_since } = query;
+  const steps_since_ms = steps_since === undefined ? undefined : parseInstant(steps_since, 'steps_since');
+  if (query.group !== undefined || wait_ms > 0) requireGroup(caller, 'read', queue, group);
+  const stored = await (wait_ms === 0
+    ? client.status.find(queue, which, { steps_since_ms })
+    : exchange.whileWaiting(queue, () =>
+        client.status.awaitOutcome(queue, which, { group, wait_ms, steps_since_ms, signal: exchange.signal }),
+      ));
+  const groups = stored.groups.filter((each) => caller.may('read', queue, each.group));
+  if (groups.length === 0) requireRight(caller, 'read', queue);
+  return withStatusJson(stored, groups);
+}
+
+function withStatusJson(stored: FoundMessage, groups: FoundMessage['groups']): Static<typeof MessageWithStatus> {
+  const [message = stored] = decompressFitting([stored]);
+  const json = messageJson(message);
+  const { parent } = json;
+  return { ...json, groups: groups.map((each) => ({ ...statusJson(each), ...(parent && { parent }) })) };
+}
+
+/** Reads a page group by group. Its token has the form "group~token within the group". */
+async function deadLettersOfAllGroups(
+  client: QueueClient,
+  caller: Caller,
+  queue: string,
+  {
+    after = '',
+    limit = PAGE_SIZE,
+    contains,
+    ...filter
+  }: Pick<ListOptions, 'after' | 'limit' | 'reason' | 'key' | 'tenant' | 'contains' | 'kind'>,
+): Promise<MessagePage> {
+  checkKey('contains', contains ?? '');
+  const [first_group = '', position] = after.split('~');
+  if (after !== '' && position === undefined) throw invalidField('after', 'must be the next of an earlier page');
+  const messages: MessagePage['messages'] = [];
+  let bytes = 0;
+  const totals = new ScanTotals({ contains, kind: filter.kind });
+  for (const group of leaseGroups(await client.catalog.getQueue(queue))) {
+    if (group < first_group || !caller.may('read', queue, group)) continue;
+    if (messages.length === limit || totals.is_exhausted) return totals.page(messages, `${group}~`);
+    const start = group === first_group ? (position ?? '') : '';
+    const page = await client.admin.listMessages(queue, {
+      group,
+      state: 'dead',
+      contains,
+      after: start,
+      limit: limit - messages.length,
+      ...filter,
+    });
+    bytes += sizeOfPage(page);
+    if (messages.length > 0 && bytes > BATCH_BYTES_MAX) return totals.page(messages, `${group}~`);
+    totals.add(page);
+    messages.push(...page.messages);
+    if (page.next !== '') return totals.page(messages, `${group}~${page.next}`);
+  }
+  return totals.page(messages, '');
+}
+
+/** Items that would not fit into the reply after decompression stay compressed, because a page cannot be cut. */
+function pageJson({ messages, next, scanned }: MessagePage): Static<typeof Page> {
+  const plain = decompressFitting(messages);
+  const listed = listOfMessages(
+    messages.map((message, at) => plain[at] ?? message),
+    (message) => ({ ...messageJson(message), ...statusJson(message) }),
+  );
+  return { messages: listed, next: next || null, ...(scanned !== undefined && { scanned }) };
+}

@@ -1,0 +1,348 @@
+/** The routes that manage the groups of a queue. */
+import { isDeepStrictEqual } from 'node:util';
+import { bySetting, type GroupSettingName, OVERRIDABLE_SETTINGS } from '../../../common/queue_api/queue_settings.js';
+import type { GroupEntry, QueueEntry, QueueSettings } from '../../../protocol/messages.js';
+import { QueueError } from '../../../protocol/queues/errors.js';
+import { DEFAULT_GROUP, fromPatch, settingsOf } from '../../../protocol/queues/settings.js';
+import type { CallOptions } from '../../../store_client/queues/connection/connection.js';
+import type { QueueClient } from '../../../store_client/queues/queue_client.js';
+import {
+  Count,
+  GroupOrDefault,
+  instant,
+  Name,
+  Next,
+  PAGE_QUERY,
+  parseInstant,
+  QueueParams,
+  shortText,
+} from '../fields.js';
+import { requireRight } from '../operation.js';
+import { ApiError, invalidField } from '../problem.js';
+import { type Call, Reply, type Route, route } from '../route.js';
+import { type Static, type TUnsafe, Type } from '../schema.js';
+import {
+  checkSameName,
+  differingSettings,
+  GROUP_FIELDS,
+  GROUP_SETTINGS,
+  Group,
+  groupJson,
+  IGNORED_GROUP_FIELDS,
+  Kinds,
+  kindsFromJson,
+  readCounts,
+  settingsFromJson,
+} from './queue_json.js';
+
+const URL = '/v1/queues/:queue/groups/:group';
+const ADMIN = { right: 'admin', on_queue: true } as const;
+const GroupParams = Type.Object({ queue: Name, group: Name });
+const CountedGroup = Type.Object(
+  { count: Count, ...GROUP_FIELDS },
+  { description: 'The group, and the number of messages that the request affected.' },
+);
+
+const Paused = Type.Boolean({ description: 'Pauses or resumes the group. Without it, the group stays as it is.' });
+const GROUP_CHANGES = bySetting<Record<GroupSettingName, TUnsafe<number | null>>>(
+  OVERRIDABLE_SETTINGS,
+  ({ name, is_nullable }) => {
+    const schema = Reflect.get(GROUP_SETTINGS, name);
+    return is_nullable ? schema : Type.Nullable(schema);
+  },
+);
+
+const putGroup = route({
+  method: 'PUT',
+  url: URL,
+  name: 'putGroup',
+  summary:
+    'Create a group, or replace the settings that it overrides. A request that changes anything needs the right `admin`',
+  access: { right: 'any', on_queue: true },
+  params: GroupParams,
+  body: Type.Object(
+    Type.AllOptional({
+      start: Type.Enum(['earliest', 'latest'], { default: 'earliest', description: 'Where a new group starts.' }),
+      if_exists: Type.Enum(['replace', 'update'], {
+        default: 'replace',
+        description: 'With `update`, an existing group keeps the overrides that the request does not name.',
+      }),
+      paused: Paused,
+      kinds: Kinds,
+      ...GROUP_SETTINGS,
+      ...IGNORED_GROUP_FIELDS,
+    }),
+  ),
+  replies: { 200: Group, 201: Group },
+  async handle(call) {
+    const { client, caller, params, body } = call;
+    const { start = 'earliest', if_exists, paused, kinds, ...json } = body;
+    checkSameName(json, params.group);
+    const given = settingsFromJson(json);
+    const options = await call.exchange.beginChange();
+    const entry = await client.catalog.getQueue(params.queue, options);
+    const overrides = keepingStrictOrder(entry, params.group, given, 'consumes_by' in body);
+    // An application that confirms its groups at its start needs neither the right `admin` nor the catalog's store.
+    const can_change = caller.may('admin', params.queue) && !client.catalog.withoutCatalog(params.queue);
+    if (!can_change && isUnchangedBy(entry, params.group, overrides, body))
+      return describe(client, entry, params.group);
+    requireRight(caller, 'admin', params.queue);
+    const before = overridesOf(entry, params.group);
+    const {
+      queue,
+      created,
+      removed_overrides: named,
+    } = await (if_exists === 'update'
+      ? client.catalog.updateGroup(params.queue, params.group, { overrides, start, kinds }, options)
+      : client.catalog.putGroup(params.queue, params.group, { start, kinds, ...overrides }, options));
+    // The store also answers a repetition, but one before release 0.5.0 names no overrides.
+    const removed_overrides = named
+      ? [...named]
+      : before.filter((name) => !overridesOf(queue, params.group).includes(name));
+    const group = await describeChanged(client, await applyPause(call, queue, paused, options), params.group);
+    const reply = removed_overrides.length === 0 ? group : { ...group, removed_overrides };
+    return new Reply(reply, { status: created ? 201 : 200 });
+  },
+});
+
+const updateGroup = route({
+  method: 'PATCH',
+  url: URL,
+  name: 'updateGroup',
+  summary: 'Change the given settings of a group. Null removes an override, so that the group follows its queue',
+  access: ADMIN,
+  params: GroupParams,
+  body: Type.Object(Type.AllOptional({ paused: Paused, kinds: Kinds, ...GROUP_CHANGES, ...IGNORED_GROUP_FIELDS })),
+  replies: { 200: Group },
+  async handle(call) {
+    const { client, params, body } = call;
+    checkSameName(body, params.group);
+    const options = await call.exchange.beginChange();
+    // A reply shows the settings in effect. Passing it back must not turn those of the queue into overrides.
+    const present =
+      'consumes_by' in body && settingsInEffect(await client.catalog.getQueue(params.queue), params.group);
+    const changes = Object.entries(differingSettings(body, present || {}));
+    const removed = changes.flatMap(([name, value]) => (value === null ? [name] : []));
+    const overrides = settingsFromJson(Object.fromEntries(changes.filter(([, value]) => value !== null)));
+    const update = { overrides, removed, kinds: body.kinds };
+    const { queue } = await client.catalog.updateGroup(params.queue, params.group, update, options);
+    return describeChanged(client, await applyPause(call, queue, body.paused, options), params.group);
+  },
+});
+
+const getGroup = route({
+  method: 'GET',
+  url: URL,
+  name: 'getGroup',
+  summary: 'Show the settings and counts of a group',
+  access: { right: 'any', on_queue: true },
+  params: GroupParams,
+  replies: { 200: Group },
+  handle: async ({ client, params }) => describe(client, await client.catalog.getQueue(params.queue), params.group),
+});
+
+const deleteGroup = route({
+  method: 'DELETE',
+  url: URL,
+  name: 'deleteGroup',
+  summary: 'Delete a group with its leases and dead letters',
+  access: ADMIN,
+  params: GroupParams,
+  replies: { 204: null },
+  handle: async (call) =>
+    call.client.catalog.deleteGroup(call.params.queue, call.params.group, await call.exchange.beginChange()),
+});
+
+function pauseRoute(action: 'pause' | 'resume', summary: string): Route {
+  return route({
+    method: 'POST',
+    url: `${URL}/${action}`,
+    name: `${action}Group`,
+    summary,
+    access: ADMIN,
+    params: GroupParams,
+    replies: { 200: Group },
+    async handle(call) {
+      const { queue, group } = call.params;
+      const entry = await call.client.catalog.setPaused(
+        queue,
+        group,
+        action === 'pause',
+        await call.exchange.beginChange(),
+      );
+      return describeChanged(call.client, entry, group);
+    },
+  });
+}
+
+const purgeGroup = route({
+  method: 'POST',
+  url: `${URL}/purge`,
+  name: 'purgeGroup',
+  summary: 'Discard the messages that a group has not settled, or those of one tenant or key',
+  access: ADMIN,
+  params: GroupParams,
+  body: Type.Object(
+    Type.AllOptional({
+      tenant: shortText('Discards only the messages of this tenant.'),
+      key: shortText(
+        'Discards only the messages with this key. Without `tenant`, it selects among those that have none.',
+      ),
+    }),
+  ),
+  replies: { 200: CountedGroup },
+  async handle(call) {
+    const { client, body } = call;
+    const { queue, group } = call.params;
+    const options = await call.exchange.beginChange();
+    // The entry is read first, because a failure after the purge would hide that the purge took place.
+    const entry = await client.catalog.getQueue(queue);
+    const is_filtered = (body.tenant ?? body.key) !== undefined;
+    const count = await (is_filtered
+      ? client.admin.purgeMatching(queue, group, body, options)
+      : client.admin.purge(queue, group, options));
+    return { count, ...(await describe(client, entry, group)) };
+  },
+});
+
+const replayGroup = route({
+  method: 'POST',
+  url: `${URL}/replay`,
+  name: 'replayGroup',
+  summary: 'Deliver again the messages since a time',
+  access: ADMIN,
+  params: GroupParams,
+  body: Type.Object({
+    since: instant('Messages that became ready at or after this time are replayed.'),
+    only_skipped: Type.Optional(
+      Type.Boolean({ description: 'From feature level 7: leaves out the messages that the group has had.' }),
+    ),
+    new_keys: Type.Optional(
+      Type.Boolean({
+        description: 'Gives the messages new keys, so that their work takes effect again. Needs `stable_keys`.',
+      }),
+    ),
+  }),
+  replies: { 200: CountedGroup },
+  async handle(call) {
+    const { client, body } = call;
+    const { queue, group } = call.params;
+    const options = await call.exchange.beginChange();
+    const since_ms = parseInstant(body.since, 'since');
+    const entry = await client.catalog.getQueue(queue);
+    const count = await client.admin.replay(queue, group, since_ms, options, body);
+    return { count, ...(await describe(client, entry, group)) };
+  },
+});
+
+const Tenant = Type.Object(
+  { name: Type.String(), ready: Count, in_flight: Count, delayed: Count },
+  {
+    title: 'Tenant',
+    description: 'The messages of one tenant in one group. `delayed` counts those that wait for a retry.',
+  },
+);
+
+const listTenants = route({
+  method: 'GET',
+  url: '/v1/queues/:queue/tenants',
+  name: 'listTenants',
+  summary: 'List the tenants that have messages in a group, largest backlog first',
+  access: { right: 'monitor', on_queue: true },
+  params: QueueParams,
+  query: Type.Object({ group: Type.Optional(GroupOrDefault), ...PAGE_QUERY }),
+  replies: { 200: Type.Object({ tenants: Type.Array(Tenant), next: Next }) },
+  async handle({ client, params, query: { group = DEFAULT_GROUP, after, limit = 100 } }) {
+    const [, ready, hash] = /^(\d{1,15})\.(\d{1,15})$/.exec(after ?? '') ?? [];
+    if (after !== undefined && hash === undefined) throw invalidField('after', 'must be the `next` of a page');
+    const page = { after: after === undefined ? undefined : { ready: Number(ready), hash: Number(hash) }, limit };
+    const { tenants, has_more } = await client.admin.listTenants(params.queue, group, page);
+    const last = has_more ? tenants.at(-1) : undefined;
+    return {
+      tenants: tenants.map(({ hash: _hash, ...json }) => json),
+      next: last === undefined ? null : `${last.ready}.${last.hash}`,
+    };
+  },
+});
+
+/** The routes of this file. */
+export const GROUP_ROUTES: readonly Route[] = [
+  putGroup,
+  updateGroup,
+  getGroup,
+  deleteGroup,
+  pauseRoute('pause', 'Stop the deliveries to a group'),
+  pauseRoute('resume', 'Resume the deliveries to a group, and end its holds'),
+  purgeGroup,
+  replayGroup,
+  listTenants,
+];
+
+/** Pauses or resumes a group if the request asks for another state than the group has. */
+async function applyPause(
+  { client, params }: Call<Static<typeof GroupParams>>,
+  queue: QueueEntry,
+  paused: boolean | undefined,
+  options: CallOptions,
+): Promise<QueueEntry> {
+  if (paused === undefined || paused === findGroup(queue, params.group).paused) return queue;
+  return client.catalog.setPaused(params.queue, params.group, paused, options);
+}
+
+function overridesOf({ groups }: QueueEntry, name: string): readonly string[] {
+  return groups.find((each) => each.name === name)?.overrides?.fields ?? [];
+}
+
+function settingsInEffect(queue: QueueEntry, name: string): Static<typeof Group> {
+  return groupJson(queue, findGroup(queue, name), undefined);
+}
+
+async function describe(client: QueueClient, queue: QueueEntry, name: string): Promise<Static<typeof Group>> {
+  return groupJson(queue, findGroup(queue, name), await readCounts(client, queue));
+}
+
+/** Like `describe`, after a change. A repetition may find that the group has been deleted since the first attempt. */
+function describeChanged(client: QueueClient, queue: QueueEntry, name: string): Promise<Static<typeof Group>> {
+  if (queue.groups.some((each) => each.name === name)) return describe(client, queue, name);
+  throw new QueueError(
+    'group_not_found',
+    'an earlier attempt made this change, but the group has been deleted since',
+    true,
+  );
+}
+
+function findGroup(queue: QueueEntry, name: string): GroupEntry {
+  const group = queue.groups.find((each) => each.name === name);
+  if (group === undefined) throw new ApiError('group_not_found', `queue "${queue.name}" has no group "${name}"`);
+  return group;
+}
+
+/**
+ * The overrides of a PUT request. Losing `strict_order` would let blocked messages pass, which cannot be undone, so only
+ * a request that means to changes it. A reply that is passed back has the value in effect, and means no change.
+ */
+function keepingStrictOrder(
+  queue: QueueEntry,
+  name: string,
+  { strict_order, ...others }: Partial<QueueSettings>,
+  is_reply: boolean,
+): Partial<QueueSettings> {
+  const group = queue.groups.find((each) => each.name === name);
+  const is_meant = strict_order !== undefined && !(is_reply && strict_order === settingsOf(queue, group).strict_order);
+  const value = is_meant ? strict_order : fromPatch(group?.overrides).strict_order;
+  return value === undefined ? others : { ...others, strict_order: value };
+}
+
+/** Whether a group exists, and already is as a PUT request asks. */
+function isUnchangedBy(
+  { groups }: QueueEntry,
+  name: string,
+  overrides: object,
+  { if_exists, paused, kinds }: Readonly<{ if_exists?: string; paused?: boolean; kinds?: Static<typeof Kinds> }>,
+): boolean {
+  const group = groups.find((each) => each.name === name);
+  if (group === undefined || (paused ?? group.paused) !== group.paused) return false;
+  if (kinds !== undefined && !isDeepStrictEqual(kindsFromJson(kinds), [...group.kinds])) return false;
+  const present = fromPatch(group.overrides);
+  return isDeepStrictEqual(present, if_exists === 'update' ? { ...present, ...overrides } : overrides);
+}

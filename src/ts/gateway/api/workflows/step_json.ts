@@ -1,0 +1,64 @@
+/** The JSON form of the entries of a journal. */
+import { decode, type JournalEntry } from '../../../protocol/messages.js';
+import { EntryKind, entryValue, STEP_KINDS } from '../../../protocol/queues/workflows.js';
+import { Count, formatInstant, instant } from '../fields.js';
+import { resultJson } from '../messages/result_json.js';
+import { type Static, Type } from '../schema.js';
+
+/** The schema of an entry. */
+export const Step = Type.Object(
+  {
+    name: Type.String(),
+    kind: Type.Enum(STEP_KINDS),
+    value: Type.Optional(Type.String({ description: 'JSON text, if the step has a value.' })),
+    at: instant('When the step was recorded. For a `retry`: when its backoff ends.'),
+    ...Type.AllOptional({
+      index: Type.Integer({ ...Count, description: 'In the reply to a write: its place among the finished entries.' }),
+      attempts: Type.Integer({ ...Count, description: 'For a `retry`: the attempts that have failed.' }),
+      generation: Type.Integer({ ...Count, description: 'For the `start`: the generation of the run.' }),
+      continuations: Type.Integer({
+        ...Count,
+        description: 'For the `start`: how often the workflow has continued as new.',
+      }),
+      repeats: Type.Array(Type.Object({ name_hash: Type.String(), count: Count }), {
+        description:
+          'For the `start`: how often redrives have made steps repeat their effects. `name_hash` is the first 13 hex ' +
+          "digits of the SHA-256 of a step's name.",
+      }),
+      abort_requested: Type.Boolean({ description: 'For the `start`: the next unrecorded call must fail.' }),
+    }),
+  },
+  { title: 'Step' },
+);
+
+/** The schema of the entries that come with a delivery. */
+export const Steps = Type.Array(Step, {
+  description:
+    "The workflow's `start`, if it is not the first one, its finished steps in the order of their ends, and then " +
+    'those of the kinds `retry` and `open_invoke`, which are not finished.',
+});
+
+/** Converts the entries of a journal. */
+export function stepsJson(entries: readonly JournalEntry[]): Static<typeof Steps> {
+  return entries.map(stepJson);
+}
+
+/** Converts an entry. */
+export function stepJson(entry: JournalEntry): Static<typeof Step> {
+  const { name, kind, at_ms, rank, attempts, generation, continuations, repeats, abort_requested } = entry;
+  const json: Static<typeof Step> = { name, kind: STEP_KINDS[kind] ?? 'failure', at: formatInstant(at_ms) };
+  const value = kind === EntryKind.invoke ? outcomeText(entry.outcome) : entryValue(entry);
+  if (value !== '') json.value = value;
+  if (rank > 0) json.index = rank - 1;
+  if (kind === EntryKind.retry) json.attempts = attempts;
+  if (kind === EntryKind.start) json.generation = generation;
+  if (continuations > 0) json.continuations = continuations;
+  if (repeats.length > 0) json.repeats = repeats;
+  if (abort_requested) json.abort_requested = true;
+  return json;
+}
+
+function outcomeText(bytes: Uint8Array): string {
+  const { outcome, id, reason, ...result } = decode('ChildOutcome', bytes);
+  return JSON.stringify({ outcome, id: id || undefined, reason: reason || undefined, ...resultJson(result) });
+}
