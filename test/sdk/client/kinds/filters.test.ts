@@ -1,0 +1,93 @@
+/** Groups that get only some kinds of message. */
+import test from 'ava';
+import { z } from 'zod';
+import type { Queue } from '../../../../src/ts/index.js';
+import { like } from '../../../support/like.js';
+import { nodeInProcess } from '../../../support/node.js';
+import { assertEventually } from '../../../support/waiting.js';
+import { newName, open, readyBodies, SETTINGS } from '../fixture.js';
+
+const url = await nodeInProcess();
+
+async function filtersOf(queue: Queue): Promise<object> {
+  return Object.fromEntries((await queue.info()).groups.map(({ name, kinds }) => [name, kinds]));
+}
+
+test('a group takes names and kinds as its filter, and keeps it until null removes it', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName());
+  const [group, paid] = [queue.group(), queue.kind('paid', { schema: z.string().transform(Number) })];
+  t.deepEqual((await group.create({ kinds: ['sent', paid] })).kinds, ['paid', 'sent']);
+  await group.create();
+  await group.update(await group.update({ maxAttempts: 2 }));
+  await paid.send('1');
+  const { id } = await queue.kind('other').send('2');
+  t.deepEqual(await readyBodies(queue), ['1']);
+  like(t, await queue.get(id), { groups: [{ outcome: 'skipped' }] });
+  t.is((await queue.info()).unmatched, 1);
+  for (const kinds of [[], [''], 'paid', [undefined], [queue]])
+    await t.throwsAsync(group.update({ kinds } as never), { code: 'invalid_argument', message: /kinds/ });
+  t.is((await group.update({ kinds: null })).kinds, undefined);
+});
+
+test('createQueue declares filters, also concurrently, and ifExists decides about another filter', async (t) => {
+  const [client, name] = [await open(t, url), newName()];
+  const groups = ['all', { name: 'crm', kinds: ['b', client.queue(name).kind('a')] }];
+  const [queue] = await Promise.all([client.createQueue(name, { groups }), client.createQueue(name, { groups })]);
+  await client.createQueue(name, { groups });
+  const changed = { groups: [{ name: 'crm', kinds: ['c'] }] };
+  await t.throwsAsync(client.createQueue(name, changed), { code: 'queue_exists', message: /other kinds/ });
+  await client.createQueue(name, { ...changed, ifExists: 'keep' });
+  t.deepEqual(await filtersOf(queue), { all: undefined, crm: ['a', 'b'] });
+  await queue.group('crm').update({ maxAttempts: 9 });
+  await client.createQueue(name, { ...changed, ifExists: 'update' });
+  const copy = await client.createQueue(newName(), await queue.info());
+  like(t, await copy.group('crm').info(), { kinds: ['c'], maxAttempts: 9 });
+  t.deepEqual(await filtersOf(await client.createQueue(newName(), changed)), { crm: ['c'] });
+});
+
+test('a schedule of a kind reaches only the groups whose filter has it', async (t) => {
+  const groups = ['all', { name: 'mails', kinds: ['mail'] }, { name: 'reports', kinds: ['report'] }];
+  const queue = await (await open(t, url)).createQueue(newName(), { groups, partitions: 1, ...SETTINGS });
+  await queue.kind('mail').schedule('digest', { everyMs: 1_000, body: 'run' });
+  const [run] = await queue.receive({ group: 'all', waitMs: 60_000 });
+  await queue.unschedule('digest');
+  like(t, (await queue.get(run?.id ?? '')).groups, [
+    { group: 'all', state: 'in_flight' },
+    { group: 'mails', state: 'ready' },
+    { group: 'reports', outcome: 'skipped' },
+  ]);
+  like(t, await queue.receive({ group: 'mails', max: 1, waitMs: 60_000 }), [{ id: run?.id, kind: 'mail' }]);
+  t.deepEqual(await queue.receive({ group: 'reports' }), []);
+});
+
+test('result rejects with message_failed for a group that has skipped the message', async (t) => {
+  const groups = ['all', { name: 'crm', kinds: ['created'] }];
+  const queue = await (await open(t, url)).createQueue(newName(), { groups, keepResults: true, ...SETTINGS });
+  for (const group of ['all', 'crm']) queue.work(() => 'done', { group });
+  const { id } = await queue.kind('logged_in').send('Ada');
+  await t.throwsAsync(queue.result(id, { group: 'crm', timeoutMs: 0 }), {
+    code: 'message_failed',
+    message: 'in group "crm", the message was not handled (skipped)',
+  });
+  t.is(await queue.result(id, { group: 'all', timeoutMs: 0 }), 'done');
+});
+
+for (const transport of ['stream', 'http'] as const) {
+  test(`${transport}: a router acknowledges an excluded message only if it has no handler for it`, async (t) => {
+    const client = await open(t, url, { transport });
+    const queue = await client.createQueue(newName(), { groups: ['default', 'rest'], ...SETTINGS });
+    for (const kind of ['new', 'dropped', 'known']) await queue.kind(kind).send(kind);
+    for (const group of ['default', 'rest']) await queue.group(group).update({ kinds: ['new'] });
+    const [handled, others]: [unknown[], unknown[]] = [[], []];
+    const handlers = [queue.kind('known').handledBy(({ body }) => handled.push(body))];
+    queue.workKinds(handlers);
+    queue.workKinds(handlers, { group: 'rest', otherKinds: ({ body }) => others.push(body) });
+    await assertEventually(t, () => [handled.length, others], [2, ['new', 'dropped']]);
+    const counts = async () =>
+      (await queue.info()).groups.map(({ acknowledged, delayed }) => ({ acknowledged, delayed }));
+    await assertEventually(t, counts, [
+      { acknowledged: 2, delayed: 1 },
+      { acknowledged: 3, delayed: 0 },
+    ]);
+  });
+}
