@@ -17,7 +17,7 @@ function importMs(cwd: string, name: string): number {
 }
 
 function measure(cwd: string, rounds: number): void {
-  const pack = ['scripts/pack_client.mjs', '--pack-destination', cwd];
+  const pack = ['scripts/pack/client.mjs', '--pack-destination', cwd];
   const tarball = execFileSync(process.execPath, pack, { encoding: 'utf8' }).trim();
   writeFileSync(join(cwd, 'package.json'), '{ "private": true }');
   execFileSync('npm', ['install', '--no-audit', '--ignore-scripts', '--loglevel=error', tarball, PG_BOSS], { cwd });

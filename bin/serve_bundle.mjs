@@ -1,4 +1,4 @@
-// Decides whether `phxqueue serve` starts from the bundle of scripts/build_serve_bundle.mjs. The bundle is only a cache
+// Decides whether `phxqueue serve` starts from the bundle of scripts/build/serve_bundle.mjs. The bundle is only a cache
 // of the compiled modules: if one of them has changed since the build, the node runs the modules themselves.
 import { closeSync, openSync, readFileSync, readSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';

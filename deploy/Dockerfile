@@ -10,7 +10,7 @@ COPY . .
 RUN npm ci --ignore-scripts
 RUN npm pack && tar -xzf phxqueue-*.tgz
 # npm pack has compiled the addon, unless Rust is unusable. This command fails in that case.
-RUN node scripts/build_native.mjs --required
+RUN node scripts/build/native.mjs --required
 # `phxqueue relay` needs pg, an optional peer dependency. The image gets the version of the lock file.
 RUN cd package && npm pkg set dependencies.pg="$(node -p 'require("./package.json").devDependencies.pg')"
 RUN cd package && npm pkg delete devDependencies.pg

@@ -3,8 +3,8 @@ import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { runLocked } from './build_lock.mjs';
-import { checkNode } from './install.mjs';
+import { checkNode } from './build/install.mjs';
+import { runLocked } from './build/lock.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 /** The files and folders from which the package is built. */
@@ -30,7 +30,7 @@ const STAMP = join(root, 'dist', 'built_from');
  */
 export async function build({ tests = true, installs = false } = {}) {
   checkNode();
-  if (!(await runLocked([join('scripts', 'build_steps.mjs'), JSON.stringify({ tests, installs })]))) process.exit(1);
+  if (!(await runLocked([join('scripts', 'build', 'steps.mjs'), JSON.stringify({ tests, installs })]))) process.exit(1);
 }
 
 /** Whether the package has been built from the present sources, and has its dependencies. */

@@ -2,8 +2,8 @@
 // `prepare`: after `npm ci` in a clone, before `npm pack`, and when it installs from a git URL.
 import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
+import { checkNode } from './build/install.mjs';
 import { build, isBuilt } from './build.mjs';
-import { checkNode } from './install.mjs';
 
 process.chdir(fileURLToPath(new URL('..', import.meta.url)));
 checkNode();

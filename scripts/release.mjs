@@ -3,7 +3,7 @@
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { fail, flagsOf, output } from './packing.mjs';
+import { fail, flagsOf, output } from './pack/packing.mjs';
 import { readArguments } from './release/arguments.mjs';
 import { artefactsIn, verifyChecksums } from './release/artefacts.mjs';
 import { goModuleAdvice, goModuleEdits } from './release/go_module.mjs';
@@ -49,7 +49,7 @@ function build() {
   for (const path of [folder, 'dist/built_from', 'dist/src']) rmSync(path, { recursive: true, force: true });
   output(process.execPath, ['scripts/prepare.mjs'], { stdio: ['ignore', process.stderr, process.stderr] });
   output(process.execPath, [
-    'scripts/pack_release.mjs',
+    'scripts/pack/release.mjs',
     '--pack-destination',
     folder,
     ...flagsOf({ image, repository }),

@@ -3,7 +3,7 @@ import { copyFileSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import { fail, output } from './packing.mjs';
+import { fail, output } from './pack/packing.mjs';
 import { deadAnchors } from './site/anchors.mjs';
 import { sidebarOf } from './site/navigation.mjs';
 import { copyPages } from './site/pages.mjs';

@@ -6,8 +6,8 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { npmCommand } from './npm.mjs';
-import { fail } from './packing.mjs';
+import { npmCommand } from './build/npm.mjs';
+import { fail } from './pack/packing.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const IS_WINDOWS = process.platform === 'win32';

@@ -4,7 +4,7 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { fail, output } from './packing.mjs';
+import { fail, output } from './pack/packing.mjs';
 
 const FOLDER = fileURLToPath(new URL('../target/tools', import.meta.url));
 const RUST = '1.94.0';

@@ -1,6 +1,6 @@
 // The command line of `npm run release`.
 import { parseArgs } from 'node:util';
-import { fail } from '../packing.mjs';
+import { fail } from '../pack/packing.mjs';
 
 const USAGE = `usage: npm run release -- VERSION [--image NAME] [--repository URL] [--go-module PATH]
        npm run release -- VERSION --publish --image NAME --chart URL --npm URL --python-upload URL --python-index URL

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { fail } from '../packing.mjs';
+import { fail } from '../pack/packing.mjs';
 
 const CHECKSUMS = 'SHA256SUMS';
 

@@ -1,6 +1,6 @@
 // The path of the Go module. Go fetches a module from the repository that its path names, so only the owner can choose it.
 import { existsSync, readFileSync } from 'node:fs';
-import { fail, output } from '../packing.mjs';
+import { fail, output } from '../pack/packing.mjs';
 
 const FOLDER = 'clients/go';
 const FILES = ['*.go', '*/go.mod', 'docs/guide/go.md', `${FOLDER}/*.md`];

@@ -1,6 +1,6 @@
 // Finds the programs that pack and publish a release.
 import { join } from 'node:path';
-import { fail } from '../packing.mjs';
+import { fail } from '../pack/packing.mjs';
 import { isOnPath, tool } from '../tools.mjs';
 
 /** Returns the command for `helm` or `uv`: the one on the PATH, or else the pinned one, which it installs. */

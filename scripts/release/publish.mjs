@@ -1,7 +1,7 @@
 // Pushes a release. It asks the registries what they have, so a second run continues also after a lost reply.
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
-import { draftFolder, fail } from '../packing.mjs';
+import { draftFolder, fail } from '../pack/packing.mjs';
 import { isOnPath } from '../tools.mjs';
 import { digestOf } from './artefacts.mjs';
 import { program } from './programs.mjs';

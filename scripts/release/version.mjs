@@ -1,6 +1,6 @@
 // Every place that states the version of the release.
 import { readFileSync } from 'node:fs';
-import { fail } from '../packing.mjs';
+import { fail } from '../pack/packing.mjs';
 
 /** For each file, the patterns of the text that precedes a version. */
 const PLACES = {

@@ -1,7 +1,7 @@
 // The checks that other programs make: the linters, mypy, pytest and cargo. Each resolves to a list of results.
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';
-import { missingToolchain } from '../build_native.mjs';
+import { missingToolchain } from '../build/native.mjs';
 import { PYTHON } from '../python.mjs';
 import { partOf, pathsIn, ROOT } from './parts.mjs';
 import { runnable } from './platforms.mjs';

@@ -19,13 +19,13 @@ const MODULES = {
   wal_tool: 'cli/wal_tool',
 };
 const STAND_INS = {
-  'scripts/install.mjs': "export const checkNode = () => {}, install = () => console.error('Installing');",
-  'scripts/build_native.mjs': '',
-  'scripts/build_proto.mjs': 'export const buildProto = () => {};',
-  'scripts/build_sdk_libraries.mjs': 'export const buildSdkLibraries = () => {};',
-  'scripts/build_console.mjs': 'export const buildConsole = () => true;',
-  'scripts/build_commonjs.mjs': 'export const buildCommonJs = () => {};',
-  'scripts/build_serve_bundle.mjs': 'export const buildServeBundle = () => {};',
+  'scripts/build/install.mjs': "export const checkNode = () => {}, install = () => console.error('Installing');",
+  'scripts/build/native.mjs': '',
+  'scripts/build/proto.mjs': 'export const buildProto = () => {};',
+  'scripts/build/sdk_libraries.mjs': 'export const buildSdkLibraries = () => {};',
+  'scripts/build/console.mjs': 'export const buildConsole = () => true;',
+  'scripts/build/commonjs.mjs': 'export const buildCommonJs = () => {};',
+  'scripts/build/serve_bundle.mjs': 'export const buildServeBundle = () => {};',
   // The compiler writes the programs, and then waits until the test sends its exit code.
   'node_modules/typescript/bin/tsc': `require('fs').cpSync('src', 'dist/src', { recursive: true });
     require('net').connect('compiler.sock').on('data', (status) => process.exit(Number(status)));`,

@@ -35,8 +35,8 @@ export class FakeCheckout {
     mkdirSync(join(this.root, 'clients/go'));
     this.write('clients/go/go.mod', 'module phxqueue\n');
     this.write('scripts/prepare.mjs', '');
-    this.write('scripts/pack_client.mjs', fakePack('phxqueue-client'));
-    this.write('scripts/pack_prebuilt.mjs', fakePack('phxqueue'));
+    this.write('scripts/pack/client.mjs', fakePack('phxqueue-client'));
+    this.write('scripts/pack/prebuilt.mjs', fakePack('phxqueue'));
     for (const name of ['calls', 'pushes']) writeFileSync(join(this.registry, name), '');
     for (const name of ['git', 'sh']) symlinkSync(onPath(name) ?? '', join(this.#programs, name));
     const fake = `'${process.execPath}' '${resolve('dist/test/system/package/fake_publisher.js')}'`;

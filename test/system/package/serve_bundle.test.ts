@@ -18,7 +18,7 @@ import { Run } from '../../support/processes.js';
 
 const OWN_MODULES_MAX = 50;
 const PACKAGE_MODULES_MAX = 400;
-const COPIED = ['package.json', 'bin', 'dist/src', 'src/ts/protocol/generated', 'scripts/build_serve_bundle.mjs'];
+const COPIED = ['package.json', 'bin', 'dist/src', 'src/ts/protocol/generated', 'scripts/build/serve_bundle.mjs'];
 const SERVE_COMMAND = 'dist/src/ts/cli/phxqueue/commands/serve.js';
 /** Runs the launcher, and saves the URLs of all loaded files at the end. A preloaded hook would turn the bundle off. */
 const OBSERVER = `
@@ -59,7 +59,7 @@ test.before(async () => {
   for (const path of COPIED) cpSync(path, join(root, path), { recursive: true, filter });
   for (const path of ['node_modules', 'native']) symlinkSync(resolve(path), join(root, path));
   writeFileSync(join(root, 'observer.mjs'), OBSERVER);
-  await runNode(['scripts/build_serve_bundle.mjs']).succeeded();
+  await runNode(['scripts/build/serve_bundle.mjs']).succeeded();
 });
 
 test.serial('a change of a module takes effect, even if it keeps the size and the modification time', async (t) => {

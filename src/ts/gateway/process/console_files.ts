@@ -5,7 +5,7 @@ import { gzipSync } from 'node:zlib';
 import { ApiError } from '../api/problem.js';
 import type { GatewayPlugin } from '../gateway.js';
 
-/** Where scripts/build_console.mjs writes the files. */
+/** Where scripts/build/console.mjs writes the files. */
 const BUNDLE = new URL('../../../console/', import.meta.url);
 
 /** The name and the media type of the file at each path. */

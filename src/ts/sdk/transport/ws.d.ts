@@ -1,4 +1,4 @@
-// The bundle that scripts/build_sdk_libraries.mjs makes of the package ws.
+// The bundle that scripts/build/sdk_libraries.mjs makes of the package ws.
 declare module '#ws' {
   import { WebSocket, WebSocketServer } from 'ws';
 

@@ -10,5 +10,5 @@ const addonTest = 'binding' in native ? test.serial : test.skip;
 
 addonTest('the declarations equal those that @napi-rs/cli generates', async (t) => {
   t.timeout(COMPILE_MS_MAX);
-  await t.notThrowsAsync(new Run(process.execPath, ['scripts/build_napi.mjs', '--check']).succeeded());
+  await t.notThrowsAsync(new Run(process.execPath, ['scripts/build/napi.mjs', '--check']).succeeded());
 });

@@ -14,7 +14,7 @@ const FILES = ['wal/folder_lock', 'common/platform', 'replica/wal/log_directory'
 
 testWith(WINE_PROGRAMS, 'on Windows, the tarball survives a kill, locks its folder and writes files', async (t) => {
   const project = newProject(t, 'a project');
-  const pack = "import { pack } from './scripts/packing.mjs'; console.log(pack('.', process.argv[1]));";
+  const pack = "import { pack } from './scripts/pack/packing.mjs'; console.log(pack('.', process.argv[1]));";
   const { stdout } = await new Run(process.execPath, ['--input-type=module', '-e', pack, project]).succeeded();
   await npm(project, 'install', '--no-audit', '--ignore-scripts', stdout.trim());
   const PHXQUEUE_TEST_PACKAGE = windowsPath(join(project, 'node_modules', 'phxqueue'));

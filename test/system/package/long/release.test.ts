@@ -136,7 +136,7 @@ testWith(['git'], 'a workflow publishes without tokens, and checks a token that 
 });
 
 testWith(['tar'], 'a package names the repository that it is given', async (t) => {
-  const args = ['scripts/pack_client.mjs', '--pack-destination', scratchFolder(t), '--repository', REPOSITORY];
+  const args = ['scripts/pack/client.mjs', '--pack-destination', scratchFolder(t), '--repository', REPOSITORY];
   const tarball = (await new Run(process.execPath, args).succeeded()).stdout.trim();
   const { stdout } = await new Run('tar', ['-xzOf', tarball, 'package/package.json']).succeeded();
   t.deepEqual(JSON.parse(stdout).repository, { type: 'git', url: `git+${REPOSITORY}.git` });

@@ -3,10 +3,10 @@ import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { isBuilt, sourceStamp, writeStamp } from './build.mjs';
+import { isBuilt, sourceStamp, writeStamp } from '../build.mjs';
 import { install } from './install.mjs';
 
-const root = fileURLToPath(new URL('..', import.meta.url));
+const root = fileURLToPath(new URL('../..', import.meta.url));
 const { tests, installs } = JSON.parse(process.argv[2]);
 const began_ms = performance.now();
 const stamp = sourceStamp();
@@ -15,19 +15,19 @@ if (!tests && isBuilt(stamp)) process.exit(0);
 // A server that restarts during a build of the same sources must not wait for it, or depend on its success.
 if (!isBuilt(stamp)) writeStamp('');
 // Cargo needs nothing of the other steps, and takes about as long as all of them.
-const native = spawn(process.execPath, [join('scripts', 'build_native.mjs')], { cwd: root, stdio: 'inherit' });
+const native = spawn(process.execPath, [join('scripts', 'build', 'native.mjs')], { cwd: root, stdio: 'inherit' });
 const native_built = once(native, 'exit');
 if (installs) install(root, { tests });
 // This module imports packages, so it can be loaded only after the installation.
-const { buildProto } = await import('./build_proto.mjs');
+const { buildProto } = await import('./proto.mjs');
 await buildProto();
-await (await import('./build_sdk_libraries.mjs')).buildSdkLibraries();
+await (await import('./sdk_libraries.mjs')).buildSdkLibraries();
 const compiler = join('node_modules', 'typescript', 'bin', 'tsc');
 const project = tests ? 'tsconfig.json' : 'tsconfig.package.json';
 const { status } = spawnSync(process.execPath, [compiler, '-p', project], { cwd: root, stdio: 'inherit' });
-const { buildConsole } = await import('./build_console.mjs');
-const { buildCommonJs } = await import('./build_commonjs.mjs');
-const { buildServeBundle } = await import('./build_serve_bundle.mjs');
+const { buildConsole } = await import('./console.mjs');
+const { buildCommonJs } = await import('./commonjs.mjs');
+const { buildServeBundle } = await import('./serve_bundle.mjs');
 const [is_compiled] =
   status === 0 ? await Promise.all([buildConsole({ checks_types: tests }), buildCommonJs(), buildServeBundle()]) : [];
 await native_built;

@@ -5,10 +5,10 @@ import { isBuiltin } from 'node:module';
 import { dirname, join, normalize } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
-import { buildCommonJs } from './build_commonjs.mjs';
+import { buildCommonJs } from '../build/commonjs.mjs';
 import { draftFolder, fail, pack, packFlags } from './packing.mjs';
 
-const root = fileURLToPath(new URL('..', import.meta.url));
+const root = fileURLToPath(new URL('../..', import.meta.url));
 /** Each entry point of the client, and the entry point of phxqueue that it copies. */
 const ENTRIES = { '.': './client', './opentelemetry': './opentelemetry', './postgres': './postgres' };
 /** An import or re-export in a declaration file. */

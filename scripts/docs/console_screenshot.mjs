@@ -1,12 +1,12 @@
 // Regenerates docs/console.png: runs three nodes with two minutes of traffic, and photographs the console's overview.
-// Usage, after `npm run build`: node scripts/console_screenshot.mjs
+// Usage, after `npm run build`: node scripts/docs/console_screenshot.mjs
 import { statSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { launchBrowser } from '../dist/harness/browser.js';
-import { ServeCluster } from '../dist/harness/serve_cluster.js';
+import { launchBrowser } from '../../dist/harness/browser.js';
+import { ServeCluster } from '../../dist/harness/serve_cluster.js';
 
-const OUTPUT = fileURLToPath(new URL('../docs/console.png', import.meta.url));
+const OUTPUT = fileURLToPath(new URL('../../docs/console.png', import.meta.url));
 const OUTPUT_BYTES_MAX = 200_000;
 /** The traffic runs this long before the picture is taken, and continues until it has been taken. */
 const WARM_UP_MS = 115_000;

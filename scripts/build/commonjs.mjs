@@ -26,7 +26,7 @@ export * from '${path}';
 `;
 
 /** Writes dist/src/commonjs/ from the compiled code of the package in `root`, by default this one. */
-export async function buildCommonJs(root = fileURLToPath(new URL('..', import.meta.url))) {
+export async function buildCommonJs(root = fileURLToPath(new URL('../..', import.meta.url))) {
   const output = join(root, 'dist', 'src', 'commonjs');
   const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
   const entries = Object.entries(manifest.exports).filter(([, files]) => files.require);

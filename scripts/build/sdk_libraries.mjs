@@ -22,13 +22,13 @@ export async function buildSdkLibraries() {
 }
 
 function fileOf(name) {
-  const { imports } = JSON.parse(readFileSync(new URL('../package.json', import.meta.url), 'utf8'));
-  return fileURLToPath(new URL(`../${imports[`#${name}`]}`, import.meta.url));
+  const { imports } = JSON.parse(readFileSync(new URL('../../package.json', import.meta.url), 'utf8'));
+  return fileURLToPath(new URL(`../../${imports[`#${name}`]}`, import.meta.url));
 }
 
 async function bundleLeaseThread() {
   const { outputFiles } = await build({
-    entryPoints: [fileURLToPath(new URL('../src/ts/sdk/lease_thread/program/main.ts', import.meta.url))],
+    entryPoints: [fileURLToPath(new URL('../../src/ts/sdk/lease_thread/program/main.ts', import.meta.url))],
     bundle: true,
     write: false,
     platform: 'node',
@@ -53,7 +53,7 @@ async function bundle(name, entry) {
     format: 'esm',
     target: 'node20',
     // ws would otherwise look for two optional addons. A module of this project takes the place of one.
-    alias: { bufferutil: fileURLToPath(new URL('../src/ts/sdk/transport/websocket_mask.ts', import.meta.url)) },
+    alias: { bufferutil: fileURLToPath(new URL('../../src/ts/sdk/transport/websocket_mask.ts', import.meta.url)) },
     define: { 'process.env.WS_NO_BUFFER_UTIL': 'false', 'process.env.WS_NO_UTF_8_VALIDATE': 'true' },
     // Without white space the file has no comments, which would name paths of the machine that built it.
     minifyWhitespace: true,

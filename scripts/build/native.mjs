@@ -1,12 +1,12 @@
 // Builds the native log engine (crates/wal) into native/, unless the addon there is up to date. It uses cargo
-// alone, so that `npm start` need not install @napi-rs/cli. `npm pack` builds the addon with build_napi.mjs.
+// alone, so that `npm start` need not install @napi-rs/cli. `npm pack` builds the addon with napi.mjs.
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-const root = fileURLToPath(new URL('..', import.meta.url));
+const root = fileURLToPath(new URL('../..', import.meta.url));
 const native = join(root, 'native');
 const RUST_MINIMUM = [1, 88];
 const SOURCES = ['Cargo.toml', 'Cargo.lock', 'crates/wal/Cargo.toml', 'crates/wal/build.rs', 'crates/wal/src'];

@@ -3,11 +3,11 @@
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { installAddon, missingToolchain, sourceStamp } from './build_native.mjs';
+import { fail, output } from '../pack/packing.mjs';
 import { install } from './install.mjs';
-import { fail, output } from './packing.mjs';
+import { installAddon, missingToolchain, sourceStamp } from './native.mjs';
 
-const root = fileURLToPath(new URL('..', import.meta.url));
+const root = fileURLToPath(new URL('../..', import.meta.url));
 const CLI = join(root, 'node_modules', '@napi-rs', 'cli');
 const OUTPUT = join(root, 'target', 'napi');
 /** The declarations are committed, so that a machine without Rust can check types. */

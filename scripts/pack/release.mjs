@@ -2,11 +2,11 @@
 import { copyFileSync, cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { artefactsIn, writeChecksums } from '../release/artefacts.mjs';
+import { program } from '../release/programs.mjs';
 import { draftFolder, fail, flagsOf, output, packFlags } from './packing.mjs';
-import { artefactsIn, writeChecksums } from './release/artefacts.mjs';
-import { program } from './release/programs.mjs';
 
-const root = fileURLToPath(new URL('..', import.meta.url));
+const root = fileURLToPath(new URL('../..', import.meta.url));
 /** The value of `image.repository` in the chart's values.yaml. */
 const REPOSITORY = /(?<=^image:\n(?: .*\n)*? {2}repository: ).*/m;
 

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 
-const root = fileURLToPath(new URL('..', import.meta.url));
+const root = fileURLToPath(new URL('../..', import.meta.url));
 const SOURCE = join(root, 'src', 'ts', 'console');
 const OUTPUT = join(root, 'dist', 'src', 'console');
 /** The packages in the bundle. Their licences require that their notices go with it. */

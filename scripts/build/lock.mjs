@@ -8,7 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 
 const supervisor_path = fileURLToPath(import.meta.url);
-const root = fileURLToPath(new URL('..', import.meta.url));
+const root = fileURLToPath(new URL('../..', import.meta.url));
 const POLL_MS = 200;
 /** The flag of macOS and the BSDs that locks a file while it is open. */
 const O_EXLOCK = 0x20;

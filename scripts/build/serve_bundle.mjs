@@ -5,7 +5,7 @@ import { basename, dirname, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { crc32 } from 'node:zlib';
 import { build } from 'esbuild';
-import { ENTRY, MANIFEST, ROOT } from '../bin/serve_bundle.mjs';
+import { ENTRY, MANIFEST, ROOT } from '../../bin/serve_bundle.mjs';
 
 const FOLDER = dirname(fileURLToPath(MANIFEST));
 const COMPILED = join(ROOT, 'dist', 'src', 'ts');

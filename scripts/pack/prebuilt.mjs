@@ -4,13 +4,13 @@ import { copyFileSync, existsSync, mkdirSync, rmSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { napiBuild, writeLicenses } from './build_napi.mjs';
-import { addonFile, missingToolchain } from './build_native.mjs';
-import { install } from './install.mjs';
+import { install } from '../build/install.mjs';
+import { napiBuild, writeLicenses } from '../build/napi.mjs';
+import { addonFile, missingToolchain } from '../build/native.mjs';
+import { isOnPath, tool } from '../tools.mjs';
 import { draftFolder, fail, output, pack, packFlags } from './packing.mjs';
-import { isOnPath, tool } from './tools.mjs';
 
-const root = fileURLToPath(new URL('..', import.meta.url));
+const root = fileURLToPath(new URL('../..', import.meta.url));
 const OUTPUT = join(root, 'target', 'prebuilt');
 /** The Rust target of each platform. The suffix is the oldest glibc, which is also the oldest that Node.js 20 runs on. */
 const TARGETS = {
