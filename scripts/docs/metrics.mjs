@@ -14,7 +14,7 @@ import { requestMetrics } from '../../dist/src/ts/gateway/process/request_metric
 import { PushMetrics } from '../../dist/src/ts/gateway/push/push_metrics.js';
 import { startLockServer } from '../../dist/src/ts/lock/lock_server.js';
 import { tlsMetrics } from '../../dist/src/ts/ops/tls_metrics.js';
-import { outboxMetrics } from '../../dist/src/ts/postgres/metrics.js';
+import { outboxMetrics } from '../../dist/src/ts/postgres/outbox/metrics.js';
 import { producerMetrics } from '../../dist/src/ts/producer/metrics.js';
 import { INITIAL_STORE_LIST } from '../../dist/src/ts/protocol/store_list.js';
 import { startScheduler } from '../../dist/src/ts/scheduler/scheduler_server.js';

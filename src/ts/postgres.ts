@@ -1,10 +1,10 @@
 /** The entry point `phxqueue/postgres`: an outbox and an inbox in the application's own database. */
 
-export type { ClaimOptions } from './postgres/claim.js';
-export type { OutboxSelector, OutboxSignalOptions } from './postgres/controls.js';
 export type { Queryable } from './postgres/database.js';
-export { type Inbox, type InboxHandler, type InboxOptions, inbox } from './postgres/inbox.js';
+export type { ClaimOptions } from './postgres/inbox/claim.js';
+export { type Inbox, type InboxHandler, type InboxOptions, inbox } from './postgres/legacy/once.js';
+export type { OutboxSelector, OutboxSignalOptions } from './postgres/outbox/controls.js';
+export type { FailedOptions, FailedRow, OutboxStatus } from './postgres/outbox/status.js';
 export { type Outbox, outbox } from './postgres/outbox.js';
-export type { Relay, RelayOptions } from './postgres/relay.js';
-export type { FailedOptions, FailedRow, OutboxStatus } from './postgres/status.js';
+export type { Relay, RelayOptions } from './postgres/relay/relay.js';
 export type { Transaction } from './postgres/transactions.js';

@@ -1,7 +1,7 @@
 /** How the inbox splits a text into statements. `statement_properties.ts` compares this with PostgreSQL. */
 import test from 'ava';
-import { effectOf } from '../../src/ts/postgres/nested_transactions.js';
-import { splitStatements } from '../../src/ts/postgres/sql_lexer.js';
+import { effectOf } from '../../src/ts/postgres/legacy/nested_transactions.js';
+import { splitStatements } from '../../src/ts/postgres/legacy/sql_lexer.js';
 
 const textsOf = (text: string, standard_strings = true) =>
   splitStatements(text, standard_strings)?.map((statement) => statement.text);

@@ -12,12 +12,12 @@ import { copyOptions, MESSAGE_NAMES, type MessageOptions, type Outgoing } from '
 import { sendOne } from '../sdk/sending/send_calls.js';
 import type { AbortOptions } from '../sdk/status.js';
 import { toRowText } from './batch.js';
-import { abort, type OutboxSelector, type OutboxSignalOptions, queueNameOf, signal } from './controls.js';
 import type { Queryable } from './database.js';
-import { INSTALL_SQL, install } from './install.js';
-import { attach, messageId } from './message_ids.js';
-import { OutboxRelay, type Relay, type RelayOptions } from './relay.js';
-import { type FailedOptions, type FailedRow, failed, type OutboxStatus, retry, status } from './status.js';
+import { abort, type OutboxSelector, type OutboxSignalOptions, queueNameOf, signal } from './outbox/controls.js';
+import { attach, messageId } from './outbox/message_ids.js';
+import { type FailedOptions, type FailedRow, failed, type OutboxStatus, retry, status } from './outbox/status.js';
+import { OutboxRelay, type Relay, type RelayOptions } from './relay/relay.js';
+import { INSTALL_SQL, install } from './schema/install.js';
 import { adaptForSend, type Transaction } from './transactions.js';
 
 const JSON_FORMAT = new BodyFormat<unknown, unknown>({});

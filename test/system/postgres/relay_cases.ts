@@ -5,8 +5,8 @@ import pg from 'pg';
 import { Registry } from 'prom-client';
 import type { CreateQueueOptions, Queue } from '../../../src/ts/index.js';
 import { outboxMetrics } from '../../../src/ts/metrics.js';
-import { QueueRelay } from '../../../src/ts/postgres/queue_relay.js';
-import { RelayConnection } from '../../../src/ts/postgres/relay_connection.js';
+import { QueueRelay } from '../../../src/ts/postgres/relay/queue_relay.js';
+import { RelayConnection } from '../../../src/ts/postgres/relay/relay_connection.js';
 import { outbox } from '../../../src/ts/postgres.js';
 import { Client } from '../../../src/ts/sdk/client.js';
 import {

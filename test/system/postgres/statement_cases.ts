@@ -3,7 +3,7 @@ import assert from 'node:assert';
 import { once } from 'node:events';
 import type { ExecutionContext } from 'ava';
 import pg from 'pg';
-import { HandlerQueries } from '../../../src/ts/postgres/handler_queries.js';
+import { HandlerQueries } from '../../../src/ts/postgres/legacy/handler_queries.js';
 import { inbox } from '../../../src/ts/postgres.js';
 import { begin, countRows, installedPool, postgresTest, receiveOne } from '../../postgres/fixture.js';
 import { gate, newName, open, SETTINGS } from '../../sdk/client/fixture.js';

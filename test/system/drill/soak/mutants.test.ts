@@ -55,7 +55,7 @@ const MUTANTS: readonly DrillMutant[] = [
     name: 'the relay repeats an abort or a signal without its first verdict',
     changes: [
       {
-        file: 'postgres/batch_functions.js',
+        file: 'postgres/schema/batch_functions.js',
         from: "'verdict', verdict, 'target', target, 'message_id'",
         to: "'target', target, 'message_id'",
       },

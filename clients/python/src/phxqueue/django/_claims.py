@@ -12,8 +12,8 @@ from django.db import connections, transaction
 from .._errors import argument_error
 from .._workflows.transactions import is_from_test
 from .._working.message import BaseMessage
-from ..postgres._aborted import aborted_error, find_commit_error, is_aborted
 from ..postgres._claims import begin_claim
+from ..postgres._legacy.aborted import aborted_error, find_commit_error, is_aborted
 from ..postgres._statements import Statement
 from ..postgres._work import NO_WORK, WorkClaim
 from ._outbox import open_cursor

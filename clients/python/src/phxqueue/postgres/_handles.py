@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Generator
 from typing import Any, Protocol
 
 from .._errors import PhxQueueError, argument_error
-from ._commits import expect_commit, watch_psycopg, watch_session, watch_sqlalchemy
+from ._legacy.commits import expect_commit, watch_psycopg, watch_session, watch_sqlalchemy
 from ._statements import MISSING_CODES, Statement, sqlstate_of
 
 

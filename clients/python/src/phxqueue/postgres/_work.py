@@ -14,8 +14,8 @@ from .._claim_outcomes import ClaimOutcome
 from .._errors import PhxQueueError, argument_error
 from .._working.message import BaseMessage
 from .._working.runners import await_call, block_on_call
-from ._aborted import given_back_error
 from ._claims import begin_claim
+from ._legacy.aborted import given_back_error
 from ._statements import FIND_MARKER, Statement, sqlstate_of
 
 # The SQLSTATE classes of invalid data and violated constraints. An ORM may hold such a write back until the commit.

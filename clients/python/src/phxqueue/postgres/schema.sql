@@ -1,4 +1,4 @@
--- `npm run docs` generates this file from src/ts/postgres/install.ts. Do not edit it.
+-- `npm run docs` generates this file from src/ts/postgres/schema/install.ts. Do not edit it.
 do $install$ declare is_new boolean := true; begin
 perform pg_advisory_xact_lock(1885894769, 0);
 begin

@@ -13,7 +13,7 @@ from phxqueue.django.testing import sent_messages
 
 
 def test_the_newest_version_of_the_schema_has_a_migration():
-    version = max(map(int, re.findall(r"MIGRATION_TO_(\d+)", (ROOT / "src/ts/postgres/install.ts").read_text())))
+    version = max(map(int, re.findall(r"MIGRATION_TO_(\d+)", (ROOT / "src/ts/postgres/schema/install.ts").read_text())))
     [(_, newest)] = MigrationLoader(None).graph.leaf_nodes("phxqueue")
     assert newest.endswith(f"_schema_version_{version}"), "add a migration to phxqueue/django/migrations"
 

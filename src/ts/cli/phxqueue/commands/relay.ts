@@ -6,7 +6,7 @@ import { parseAddress } from '../../../common/net/address.js';
 import { UsageError } from '../../../common/options/command_line.js';
 import { describeError } from '../../../common/text/describe.js';
 import type { AdminServer } from '../../../ops/admin.js';
-import type { Relay } from '../../../postgres/relay.js';
+import type { Relay } from '../../../postgres/relay/relay.js';
 import { withClient } from '../api.js';
 import { addClientCommand, type ClientOptions } from '../command.js';
 import { addServerOptions, type LogFlags } from '../server_options.js';
@@ -99,7 +99,7 @@ async function serveMetrics(
   const [{ AdminServer }, { processMetrics }, { outboxMetrics }] = await Promise.all([
     import('../../../ops/admin.js'),
     import('../../../ops/metrics.js'),
-    import('../../../postgres/metrics.js'),
+    import('../../../postgres/outbox/metrics.js'),
   ]);
   const registry = processMetrics();
   outboxMetrics(registry, pool);

@@ -1,0 +1,96 @@
+/** The SQL function `phxqueue.claim`, and the deletion of its old rows. docs/internals/outbox.md explains both. */
+import { KEEP_MS_MAX } from '../database.js';
+import { BY_INDEX, CHUNK_ROWS_MAX } from './relay_functions.js';
+
+/** How long the inbox remembers a message by default: 14 days. */
+export const INBOX_KEEP_MS = 14 * 24 * 3_600_000;
+/** The time between two searches for old rows of the inbox. */
+export const CLEANUP_MS = 60_000;
+/** The error for a row that a handler of `inbox.once` has left unfinished, up to the row's `message_id`. */
+export const PARTLY_COMMITTED: string =
+  'an earlier handler of this message ran COMMIT itself, and has not finished: ' +
+  'undo its writes, and delete the row of phxqueue.inbox whose message_id is';
+
+/** The most old rows that one claim deletes in the application's transaction. */
+const CLAIM_DELETES_MAX = 500;
+
+const INSERT_ROW = `insert into phxqueue.inbox as i (message_id, queue, group_name, expires_at)
+    values (row_id, claim.queue, claim.group_name, now() + keep_ms * interval '1 ms')`;
+
+/** The SQL that creates the functions. */
+export const CLAIM_FUNCTIONS: string = `
+-- Deletes some expired rows of the inbox and returns their number, unless a call within every_ms has left none.
+create function phxqueue.clean_inbox(rows_max integer default ${CHUNK_ROWS_MAX}, every_ms bigint default 0)
+returns integer language plpgsql ${BY_INDEX} as $$
+declare
+  now_ms bigint := extract(epoch from clock_timestamp()) * 1000;
+  deleted integer;
+begin
+  -- Above read committed, a search of the table conflicts with the claims of other transactions.
+  if current_setting('transaction_isolation') in ('repeatable read', 'serializable')
+    or not has_sequence_privilege('phxqueue.inbox_cleaned_at', 'update')
+    or not has_table_privilege('phxqueue.inbox', 'update') or not has_table_privilege('phxqueue.inbox', 'delete') then
+    return 0;
+  end if;
+  if (select abs(now_ms - last_value) < every_ms from phxqueue.inbox_cleaned_at) then return 0; end if;
+  perform setval('phxqueue.inbox_cleaned_at', now_ms);
+  delete from phxqueue.inbox where ctid = any(array(
+    select ctid from phxqueue.inbox where expires_at < now() limit rows_max for update skip locked));
+  get diagnostics deleted = row_count;
+  if deleted = rows_max then perform setval('phxqueue.inbox_cleaned_at', 1); end if;
+  return deleted;
+end $$;
+
+-- Records a message in the current transaction, and returns false if it is recorded already. It finds rows only through
+-- ON CONFLICT and their places, because a search would make serializable callers fail each other.
+create function phxqueue.claim(queue text, group_name text, inbox_id text, name text default null,
+  keep_ms bigint default null, step text default null)
+returns boolean language plpgsql ${BY_INDEX} as $$
+#variable_conflict use_column
+declare
+  row_id text;
+  place tid;
+  new_places tid[] := '{}';
+  old_ack text;
+begin
+  keep_ms := coalesce(keep_ms, ${INBOX_KEEP_MS});
+  if (queue <> '' and group_name <> '' and inbox_id ~ '^[^ ]+( [^ ]+){0,1}$') is not true then
+    raise invalid_parameter_value using message = 'phxqueue.claim: pass the queue, the group and the inbox_id of a delivery';
+  elsif keep_ms not between 1 and ${KEEP_MS_MAX} then
+    raise invalid_parameter_value using message = 'phxqueue.claim: keep_ms must be from 1 to ${KEEP_MS_MAX}';
+  end if;
+  foreach row_id in array string_to_array(inbox_id, ' ') loop
+    row_id := concat(row_id, '/' || step, chr(9) || nullif(name, ''));
+    -- This waits for the transaction of another delivery of the same message.
+    ${INSERT_ROW}
+    on conflict do nothing returning ctid into place;
+    if found then
+      new_places := new_places || place;
+      continue;
+    end if;
+    -- An interrupted commit is visible before a synchronous standby has it. The commit of this write waits for both.
+    ${INSERT_ROW}
+    on conflict (message_id, queue, group_name) do update set expires_at = i.expires_at
+    returning ctid, ack::text into place, old_ack;
+    if starts_with(old_ack, '{"unfinished"') then
+      raise object_not_in_prerequisite_state using message = format(
+        'phxqueue.claim: ${PARTLY_COMMITTED} "%s"', row_id);
+    end if;
+    -- Without the table of follow-ups, inbox.once has left them in this row for the next ack.
+    if strpos(old_ack, '"sends":[') > 0 then
+      insert into phxqueue.outbox (queue, message)
+      select send ->> 'queue', (send - 'queue')::json from jsonb_array_elements(old_ack::jsonb -> 'sends') as s(send);
+      update phxqueue.inbox set ack = (old_ack::jsonb - 'sends' || '{"follow_ups":[]}')::json where ctid = place;
+    end if;
+    -- A new row of a replayed child would hide from inbox.once the result in the older one.
+    if new_places <> '{}' then delete from phxqueue.inbox where ctid = any(new_places); end if;
+    return false;
+  end loop;
+  perform phxqueue.clean_inbox(${CLAIM_DELETES_MAX}, least(keep_ms, ${CLEANUP_MS}));
+  return true;
+end $$;
+
+-- The functions run with the rights of the caller.
+grant execute on function phxqueue.claim, phxqueue.clean_inbox to public;
+grant select, update on sequence phxqueue.inbox_cleaned_at to public;
+`;
