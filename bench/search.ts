@@ -3,8 +3,8 @@
  */
 import { ServeCluster } from '../harness/serve_cluster.js';
 import { assert } from '../src/ts/errors.js';
+import type { Queue } from '../src/ts/sdk/api/queue.js';
 import { connect } from '../src/ts/sdk/client.js';
-import type { Queue } from '../src/ts/sdk/queue.js';
 import { Transport } from '../src/ts/sdk/transport/transport.js';
 import { withCleanup } from './common/cleanup.js';
 import type { Engine, Options } from './common/options.js';

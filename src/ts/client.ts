@@ -1,22 +1,25 @@
 /** The entry point `phxqueue/client`: the SDK for named queues alone. `phxqueue` exports all of it too. */
 
 export type { LogFields, Logger, LogMethod } from './common/diagnostics/logger.js';
-export { type BodyCodec, type BodyOptions, type BodySchema, bytesCodec, textCodec } from './sdk/body.js';
-export { Client, type ConnectOptions, connect, createClient } from './sdk/client.js';
-export type { CreateQueueOptions, FilteredQueueOptions } from './sdk/create_queue.js';
-export { NonRetryableError, PhxQueueError } from './sdk/errors.js';
-export { toEventStream } from './sdk/event_stream.js';
-export { type HandleBatchEvent, type HandleEvent, queue_events, type SendEvent } from './sdk/events.js';
-export type { FollowOptions } from './sdk/follow.js';
-export { Group, type ReplayOptions } from './sdk/group.js';
-export { type KindHandler, MessageKind, type SendTarget } from './sdk/kind.js';
-export type { PushInfo, PushOptions } from './sdk/push.js';
-export { Queue, type ReceiveOptions, type RedriveOptions } from './sdk/queue.js';
-export type { ScheduleInfo, ScheduleOptions } from './sdk/schedules.js';
-export type { MessageOptions } from './sdk/sending/outgoing.js';
-export { type BatchMessage, SendBatchError, type SendOptions } from './sdk/sending/send_calls.js';
-export type { SentMessage } from './sdk/sending/send_request.js';
-export { Source, type SourceInfo, type SourceSendOptions, type SourceSendResult } from './sdk/sending/source.js';
+export type { ChildMessage, ChildOutcome, JoinResult } from './sdk/api/children.js';
+export type { CreateQueueOptions, FilteredQueueOptions } from './sdk/api/create_queue.js';
+export { toEventStream } from './sdk/api/event_stream.js';
+export { type HandleBatchEvent, type HandleEvent, queue_events, type SendEvent } from './sdk/api/events.js';
+export type { FollowOptions } from './sdk/api/follow.js';
+export { Group, type ReplayOptions } from './sdk/api/group.js';
+export { type KindHandler, MessageKind, type SendTarget } from './sdk/api/kind.js';
+export type { WorkKindsOptions } from './sdk/api/kind_router.js';
+export {
+  type AckOptions,
+  Message,
+  type MessageOrigin,
+  type NackOptions,
+  type PostponeOptions,
+  StoredMessage,
+} from './sdk/api/message.js';
+export type { PushInfo, PushOptions } from './sdk/api/push.js';
+export { Queue, type ReceiveOptions, type RedriveOptions } from './sdk/api/queue.js';
+export type { ScheduleInfo, ScheduleOptions } from './sdk/api/schedules.js';
 export type {
   DeadLetterOptions,
   DeadLetterSelection,
@@ -34,7 +37,9 @@ export type {
   QueueInfo,
   QueueSettings,
   TenantInfo,
-} from './sdk/settings.js';
+} from './sdk/api/settings.js';
+export type { SignalOptions, SignalResult } from './sdk/api/signals.js';
+export { Source, type SourceInfo, type SourceSendOptions, type SourceSendResult } from './sdk/api/source.js';
 export type {
   AbortOptions,
   AbortResult,
@@ -51,12 +56,7 @@ export type {
   ResultOptions,
   RetryingStep,
   StatusDetails,
-} from './sdk/status.js';
-export type { TlsOptions } from './sdk/transport/connector.js';
-export type { Outcome } from './sdk/wire.js';
-export type { ChildMessage, ChildOutcome, JoinResult } from './sdk/workflows/children.js';
-export { StepFailedError } from './sdk/workflows/errors.js';
-export type { SignalOptions, SignalResult } from './sdk/workflows/signals.js';
+} from './sdk/api/status.js';
 export type {
   AsJson,
   InvokeOptions,
@@ -68,16 +68,7 @@ export type {
   StepContext,
   StepRetry,
   WaitOptions,
-} from './sdk/workflows/step.js';
-export type { WorkKindsOptions } from './sdk/working/kind_router.js';
-export {
-  type AckOptions,
-  Message,
-  type MessageOrigin,
-  type NackOptions,
-  type PostponeOptions,
-  StoredMessage,
-} from './sdk/working/message.js';
+} from './sdk/api/step.js';
 export type {
   BatchHandler,
   BatchOptions,
@@ -86,4 +77,13 @@ export type {
   MessageHandler,
   Worker,
   WorkOptions,
-} from './sdk/working/worker_options.js';
+} from './sdk/api/worker_options.js';
+export { NonRetryableError, PhxQueueError } from './sdk/base/errors.js';
+export { Client, type ConnectOptions, connect, createClient } from './sdk/client.js';
+export { type BodyCodec, type BodyOptions, type BodySchema, bytesCodec, textCodec } from './sdk/formats/body.js';
+export type { Outcome } from './sdk/formats/wire.js';
+export type { MessageOptions } from './sdk/sending/outgoing.js';
+export { type BatchMessage, SendBatchError, type SendOptions } from './sdk/sending/send_calls.js';
+export type { SentMessage } from './sdk/sending/send_request.js';
+export type { TlsOptions } from './sdk/transport/connector.js';
+export { StepFailedError } from './sdk/workflows/errors.js';

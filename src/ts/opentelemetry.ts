@@ -15,8 +15,8 @@ import {
 } from '@opentelemetry/api';
 import { shared } from './common/copies.js';
 import { describeError } from './common/text/describe.js';
-import { PhxQueueError } from './sdk/errors.js';
-import { type HandleBatchEvent, type HandleEvent, queue_events, type SendEvent } from './sdk/events.js';
+import { type HandleBatchEvent, type HandleEvent, queue_events, type SendEvent } from './sdk/api/events.js';
+import { PhxQueueError } from './sdk/base/errors.js';
 
 /** Options of `instrument`. */
 export interface InstrumentOptions {

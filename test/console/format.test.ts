@@ -3,7 +3,7 @@ import { formatDuration, formatElapsed } from '../../src/ts/common/time/duration
 import { bytesOf, formatHex, formatJson } from '../../src/ts/console/body_format.js';
 import { groupByError } from '../../src/ts/console/error_groups.js';
 import { formatAge, nodeName, parseDurationField, parseError } from '../../src/ts/console/format.js';
-import { toReason, withLog } from '../../src/ts/sdk/working/outcome.js';
+import { toReason, withLog } from '../../src/ts/sdk/leases/outcome.js';
 import { fc } from '../support/seeded.js';
 
 const indent = (text: string): string | undefined =>

@@ -11,8 +11,8 @@ import { FollowUps } from '../../src/ts/postgres/follow_ups/follow_ups.js';
 import { InboxConnection } from '../../src/ts/postgres/legacy/inbox_connection.js';
 import { attach } from '../../src/ts/postgres/outbox/message_ids.js';
 import { RelayConnection } from '../../src/ts/postgres/relay/relay_connection.js';
-import { PhxQueueError } from '../../src/ts/sdk/errors.js';
-import type { Session } from '../../src/ts/sdk/session.js';
+import { PhxQueueError } from '../../src/ts/sdk/base/errors.js';
+import type { Session } from '../../src/ts/sdk/session/session.js';
 import { like } from '../support/like.js';
 import { countWarnings } from './fixture.js';
 

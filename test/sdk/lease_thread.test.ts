@@ -3,7 +3,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import test from 'ava';
 import { LeaseRow } from '../../src/ts/sdk/lease_thread/lease_row.js';
 import { Receive, Row, TEXT_BYTES, writeText } from '../../src/ts/sdk/lease_thread/memory.js';
-import { HeldLeases } from '../../src/ts/sdk/lease_thread/program/held_leases.js';
+import { HeldLeases } from '../../src/ts/sdk/lease_thread/program/kept_leases.js';
 import type { Outcome } from '../../src/ts/sdk/lease_thread/program/queue_calls.js';
 import { UnreadDeliveries } from '../../src/ts/sdk/lease_thread/program/unread_deliveries.js';
 

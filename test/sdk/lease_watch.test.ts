@@ -1,7 +1,7 @@
 import test from 'ava';
+import type { Lease } from '../../src/ts/sdk/leases/lease.js';
+import { LeaseWatch } from '../../src/ts/sdk/leases/lease_watch.js';
 import type { Transport } from '../../src/ts/sdk/transport/transport.js';
-import type { Lease } from '../../src/ts/sdk/working/lease.js';
-import { LeaseWatch } from '../../src/ts/sdk/working/lease_watch.js';
 import { until } from '../support/waiting.js';
 
 test('the watch of a single lease is renewed after an empty reply, and ends with the lease', async (t) => {

@@ -1,9 +1,9 @@
 import { mock } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from 'ava';
-import { PhxQueueError } from '../../src/ts/sdk/errors.js';
-import { LostDeliveries, type LostReceive } from '../../src/ts/sdk/lost_deliveries.js';
-import type { Lease } from '../../src/ts/sdk/working/lease.js';
+import { PhxQueueError } from '../../src/ts/sdk/base/errors.js';
+import type { Lease } from '../../src/ts/sdk/leases/lease.js';
+import { LostDeliveries, type LostReceive } from '../../src/ts/sdk/leases/lost_deliveries.js';
 import { until } from '../support/waiting.js';
 
 const OUTAGE = new PhxQueueError('unreachable', 'no server answers', { retryable: true });

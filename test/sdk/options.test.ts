@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import test from 'ava';
-import { readTimeout } from '../../src/ts/sdk/options.js';
+import { readTimeout } from '../../src/ts/sdk/base/options.js';
 
 test('a time limit of another type is ignored with a warning', async (t) => {
   const warned = once(process, 'warning');

@@ -1,7 +1,7 @@
 /** Senders in front of a simulated disk. This file needs a process of its own, because it replaces `performance.now`. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { PhxQueueError } from '../../src/ts/sdk/errors.js';
+import { PhxQueueError } from '../../src/ts/sdk/base/errors.js';
 import { QueueSender } from '../../src/ts/sdk/sending/sender.js';
 import { VirtualClock } from '../support/virtual_clock.js';
 

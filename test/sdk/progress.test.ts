@@ -1,9 +1,9 @@
 // Reports of progress that fail.
 import test from 'ava';
-import { now } from '../../src/ts/sdk/clock.js';
-import { PhxQueueError } from '../../src/ts/sdk/errors.js';
-import type { ReceivedJson } from '../../src/ts/sdk/wire.js';
-import { expiryError, Lease, type OnSettled, type Settlers } from '../../src/ts/sdk/working/lease.js';
+import { now } from '../../src/ts/sdk/base/clock.js';
+import { PhxQueueError } from '../../src/ts/sdk/base/errors.js';
+import type { ReceivedJson } from '../../src/ts/sdk/formats/wire.js';
+import { expiryError, Lease, type OnSettled, type Settlers } from '../../src/ts/sdk/leases/lease.js';
 
 const OUTAGE = new PhxQueueError('unavailable', 'no majority', { retryable: true });
 

@@ -1,11 +1,11 @@
 /** An ack whose messages find no room, against settlers that the test scripts. */
 import test, { type ExecutionContext } from 'ava';
-import { PhxQueueError } from '../../src/ts/sdk/errors.js';
+import { PhxQueueError } from '../../src/ts/sdk/base/errors.js';
+import { Lease } from '../../src/ts/sdk/leases/lease.js';
+import type { OnEnd } from '../../src/ts/sdk/leases/settler.js';
 import { KeyRun, type RunHost } from '../../src/ts/sdk/working/key_run.js';
-import { Lease } from '../../src/ts/sdk/working/lease.js';
 import { type Held, LeaseKeeper } from '../../src/ts/sdk/working/lease_keeper.js';
 import { ackWithSends } from '../../src/ts/sdk/working/sending_ack.js';
-import type { OnEnd } from '../../src/ts/sdk/working/settler.js';
 import { like } from '../support/like.js';
 
 const LEASE_MS = 600_000;

@@ -1,10 +1,10 @@
 import { readFileSync } from 'node:fs';
 import test from 'ava';
 import { SETTINGS } from '../../src/ts/common/queue_api/queue_settings.js';
-import { toCamelCase } from '../../src/ts/sdk/wire.js';
+import { toCamelCase } from '../../src/ts/sdk/formats/wire.js';
 
 test("the SDK's doc comments state the server's default of each setting", (t) => {
-  const source = readFileSync('src/ts/sdk/settings.ts', 'utf8');
+  const source = readFileSync('src/ts/sdk/api/settings.ts', 'utf8');
   const stated = new Map(
     [...source.matchAll(/@default (\S+).*\n +\*\/\n +readonly (\w+)/g)].map((at) => [at[2], at[1]]),
   );

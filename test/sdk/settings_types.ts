@@ -1,6 +1,6 @@
 /** Holds the SDK's types of settings to the table of settings. */
 import type { GroupSettingName, SettingsJson } from '../../src/ts/common/queue_api/queue_settings.js';
-import type { GroupSettings, NewQueueSettings } from '../../src/ts/sdk/settings.js';
+import type { GroupSettings, NewQueueSettings } from '../../src/ts/sdk/api/settings.js';
 
 type Camel<Name> = Name extends `${infer Head}_${infer Rest}` ? `${Head}${Capitalize<Camel<Rest>>}` : Name;
 type Expected<Names extends keyof SettingsJson> = { [Name in Names as Camel<Name>]: SettingsJson[Name] };

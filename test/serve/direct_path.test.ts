@@ -9,8 +9,8 @@ import { lineLogger } from '../../src/ts/common/diagnostics/logger.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { ClientLink } from '../../src/ts/rpc/client/link.js';
 import { rpc_events } from '../../src/ts/rpc/events.js';
-import { textCodec } from '../../src/ts/sdk/body.js';
 import { connect } from '../../src/ts/sdk/client.js';
+import { textCodec } from '../../src/ts/sdk/formats/body.js';
 import { startNode } from '../../src/ts/serve/node.js';
 import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 

@@ -1,9 +1,9 @@
 /** Sends numbered rows to a queue, for the relay and for the inbox's follow-ups. */
 import { DELAY_MS_MAX } from '../common/queue_api/api_limits.js';
 import { FrameKind } from '../common/stream/stream_frames.js';
-import { argumentError, fromProblem, PhxQueueError } from '../sdk/errors.js';
-import type { Session } from '../sdk/session.js';
-import { pathOf, type ResultJson } from '../sdk/wire.js';
+import { argumentError, fromProblem, PhxQueueError } from '../sdk/base/errors.js';
+import { pathOf, type ResultJson } from '../sdk/formats/wire.js';
+import type { Session } from '../sdk/session/session.js';
 import { toAscii } from './database.js';
 
 /** Messages with consecutive numbers of the source `id`. `previous` is the last number of the batch before. */

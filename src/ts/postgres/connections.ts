@@ -3,9 +3,9 @@ import type { EventEmitter } from 'node:events';
 import { connect } from 'node:net';
 import type { Pool, PoolClient, PoolConfig, QueryResult } from 'pg';
 import { shared } from '../common/copies.js';
-import { now, startTimeLimit, startTimer, stopTimer } from '../sdk/clock.js';
-import { PhxQueueError, warnOnce } from '../sdk/errors.js';
-import { pause } from '../sdk/waiting.js';
+import { now, startTimeLimit, startTimer, stopTimer } from '../sdk/base/clock.js';
+import { PhxQueueError, warnOnce } from '../sdk/base/errors.js';
+import { pause } from '../sdk/base/waiting.js';
 
 /** The limits for a pool that sets no `connectionTimeoutMillis` or `query_timeout`. */
 const CONNECT_MS_MAX = 10_000;

@@ -1,7 +1,7 @@
 /** What the outbox and the inbox need of the application's `pg` objects. Nothing here loads `pg`. */
 import type { Pool, PoolClient, QueryResult } from 'pg';
 import { describeValue } from '../common/text/describe.js';
-import { argumentError } from '../sdk/errors.js';
+import { argumentError } from '../sdk/base/errors.js';
 import {
   codeOf,
   discard,

@@ -2,15 +2,15 @@
 
 import { NameCheck } from '../common/options/option_check.js';
 import { OUTBOX_ID_HEADER } from '../common/queue_api/message_fields.js';
-import { BodyFormat } from '../sdk/body.js';
+import { queueOf, type SendTarget } from '../sdk/api/kind.js';
+import { Queue } from '../sdk/api/queue.js';
+import type { AbortOptions } from '../sdk/api/status.js';
+import { newId } from '../sdk/base/ids.js';
+import { optionsObject } from '../sdk/base/options.js';
 import type { Client } from '../sdk/client.js';
-import { newId } from '../sdk/ids.js';
-import { queueOf, type SendTarget } from '../sdk/kind.js';
-import { optionsObject } from '../sdk/options.js';
-import { Queue } from '../sdk/queue.js';
+import { BodyFormat } from '../sdk/formats/body.js';
 import { copyOptions, MESSAGE_NAMES, type MessageOptions, type Outgoing } from '../sdk/sending/outgoing.js';
 import { sendOne } from '../sdk/sending/send_calls.js';
-import type { AbortOptions } from '../sdk/status.js';
 import { toRowText } from './batch.js';
 import type { Queryable } from './database.js';
 import { abort, type OutboxSelector, type OutboxSignalOptions, queueNameOf, signal } from './outbox/controls.js';

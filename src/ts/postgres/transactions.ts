@@ -1,6 +1,6 @@
 /** Runs a statement in the transaction of `pg` or of an ORM. Each library is known by its shape, and none is loaded. */
 import { describeValue } from '../common/text/describe.js';
-import { argumentError, warnOnce } from '../sdk/errors.js';
+import { argumentError, warnOnce } from '../sdk/base/errors.js';
 import { IDLE } from './connections.js';
 import { type Queryable, rethrowWithRemedy } from './database.js';
 

@@ -2,21 +2,21 @@
 
 import { foreignClass, shareClass } from '../common/copies.js';
 import type { Logger } from '../common/diagnostics/logger.js';
-import type { BodyOptions } from './body.js';
-import { type CreateQueueOptions, createQueue, type FilteredQueueOptions } from './create_queue.js';
-import { PhxQueueError } from './errors.js';
-import { readLogger } from './logger.js';
-import { ignoreOption, OptionReader, optionsObject, readTimeoutOrDefault } from './options.js';
-import { Queue } from './queue.js';
-import { Session } from './session.js';
-import type { QueueInfo } from './settings.js';
+import { type CreateQueueOptions, createQueue, type FilteredQueueOptions } from './api/create_queue.js';
+import { Queue } from './api/queue.js';
+import type { QueueInfo } from './api/settings.js';
+import type { CloseOptions } from './api/worker_options.js';
+import { PhxQueueError } from './base/errors.js';
+import { readLogger } from './base/logger.js';
+import { ignoreOption, OptionReader, optionsObject, readTimeoutOrDefault } from './base/options.js';
+import type { BodyOptions } from './formats/body.js';
+import { toCamelCase } from './formats/wire.js';
+import { Session } from './session/session.js';
 import type { TlsOptions } from './transport/connector.js';
 import { MissingUrlTransport } from './transport/missing_url.js';
 import { FAILOVER_MS, TIMEOUT_MS } from './transport/servers.js';
 import { TRANSPORTS, type TransportName } from './transport/stream_opener.js';
 import { Transport, type TransportOptions } from './transport/transport.js';
-import { toCamelCase } from './wire.js';
-import type { CloseOptions } from './working/worker_options.js';
 
 /** Options of `connect` and `createClient`. */
 export interface ConnectOptions {

@@ -1,13 +1,13 @@
 /** The calls of `phxqueue/testing` with which a test neither polls nor sleeps. */
 import { describeValue } from '../common/text/describe.js';
+import { Queue } from './api/queue.js';
+import { now } from './base/clock.js';
+import { abortError, argumentError, PhxQueueError } from './base/errors.js';
+import { OptionReader, readTimeout } from './base/options.js';
+import { onAbort, pause } from './base/waiting.js';
 import { Client } from './client.js';
-import { now } from './clock.js';
-import { abortError, argumentError, PhxQueueError } from './errors.js';
-import { OptionReader, readTimeout } from './options.js';
-import { Queue } from './queue.js';
-import type { Session } from './session.js';
-import { onAbort, pause } from './waiting.js';
-import { pathOf } from './wire.js';
+import { pathOf } from './formats/wire.js';
+import type { Session } from './session/session.js';
 
 /** The default of `IdleOptions.timeoutMs`. */
 const IDLE_TIMEOUT_MS = 30_000;

@@ -4,7 +4,7 @@ import type { MessageJson } from '../../../src/ts/gateway/api/messages/message_j
 import type { Page } from '../../../src/ts/gateway/api/messages/message_routes.js';
 import type { Received } from '../../../src/ts/gateway/api/receiving/lease_routes.js';
 import type { Static } from '../../../src/ts/gateway/api/schema.js';
-import type * as sdk from '../../../src/ts/sdk/wire.js';
+import type * as sdk from '../../../src/ts/sdk/formats/wire.js';
 
 /** The names in a client's type that the server never sends. The server's type must also fit the client's. */
 type UnknownFields<Client, Server extends Client> = Exclude<keyof Client, keyof Server>;

@@ -8,14 +8,14 @@ import { PROBLEM } from '../../../src/ts/common/stream/stream_payloads.js';
 import { HANDLE_CLOSED_STATUS, HANDLES_MAX, OUTCOMES } from '../../../src/ts/common/stream/stream_records.js';
 import { type FramePart, versionOf } from '../../../src/ts/common/stream/stream_versions.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
-import { QueueLink, type ReceiveRequest } from '../../../src/ts/sdk/link.js';
+import type { ReceivedJson } from '../../../src/ts/sdk/formats/wire.js';
+import { QueueLink, type ReceiveRequest } from '../../../src/ts/sdk/session/link.js';
 import { CheckedSends, PlainAcks } from '../../../src/ts/sdk/transport/calls.js';
 import type { Attempt, Endpoint, Subscription } from '../../../src/ts/sdk/transport/endpoint.js';
 import { Handles } from '../../../src/ts/sdk/transport/handles.js';
 import { Leaders } from '../../../src/ts/sdk/transport/leaders.js';
 import { Stream } from '../../../src/ts/sdk/transport/stream.js';
 import { StreamCall } from '../../../src/ts/sdk/transport/stream_call.js';
-import type { ReceivedJson } from '../../../src/ts/sdk/wire.js';
 import { like } from '../../support/like.js';
 
 const HOUR_MS = 3_600_000;

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import test, { type ExecutionContext } from 'ava';
 import { FrameKind } from '../../../src/ts/common/stream/stream_frames.js';
 import { PhxQueueError, type Worker } from '../../../src/ts/index.js';
-import { QueueLink, type ReceiveRequest } from '../../../src/ts/sdk/link.js';
+import { QueueLink, type ReceiveRequest } from '../../../src/ts/sdk/session/link.js';
 import type { RequestOptions, Transport } from '../../../src/ts/sdk/transport/transport.js';
 import { like } from '../../support/like.js';
 import { nodeInProcess } from '../../support/node.js';

@@ -1,6 +1,6 @@
 /** Repeats the cycles of one workload, and reports what it throws. */
 
-import { pause } from '../../../src/ts/sdk/waiting.js';
+import { pause } from '../../../src/ts/sdk/base/waiting.js';
 import type { Random } from '../../support/random.js';
 import type { Findings } from './findings.js';
 import { inTurns } from './machines/namespace.js';

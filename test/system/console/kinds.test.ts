@@ -1,6 +1,6 @@
 /** Shows kinds, logs and progress in Chromium, against one `phxqueue serve`. */
 import { dedupIdOfKind, KIND_HEADER } from '../../../src/ts/common/queue_api/message_fields.js';
-import { toReason, withLog } from '../../../src/ts/sdk/working/outcome.js';
+import { toReason, withLog } from '../../../src/ts/sdk/leases/outcome.js';
 import { assertEventually } from '../../support/waiting.js';
 import { browserTest, HOUR_MS, PHONE, sharedNode, Tab } from './fixture.js';
 

@@ -12,7 +12,7 @@ import { paxos_events } from '../../../src/ts/paxos/events.js';
 import { producer_events } from '../../../src/ts/producer/events.js';
 import { rpc_events } from '../../../src/ts/rpc/events.js';
 import { scheduler_events } from '../../../src/ts/scheduler/events.js';
-import { queue_events } from '../../../src/ts/sdk/events.js';
+import { queue_events } from '../../../src/ts/sdk/api/events.js';
 import { store_events } from '../../../src/ts/store/events.js';
 import { LENIENT_PROPOSE_LIMITS, NO_LEADER_BALANCING } from '../../support/topic_settings.js';
 import { prepare } from '../cluster/fixture.js';

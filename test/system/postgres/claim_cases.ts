@@ -2,7 +2,7 @@
 import type { ExecutionContext } from 'ava';
 import type pg from 'pg';
 import { type ClaimOptions, inbox, outbox } from '../../../src/ts/postgres.js';
-import { Message } from '../../../src/ts/sdk/working/message.js';
+import { Message } from '../../../src/ts/sdk/api/message.js';
 import {
   begin,
   countRows,

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import type pg from 'pg';
 import { inbox, outbox } from '../../../src/ts/postgres.js';
-import { toCamelName } from '../../../src/ts/sdk/wire.js';
+import { toCamelName } from '../../../src/ts/sdk/formats/wire.js';
 import { installedPool, newDatabase, openPool, postgresTest, releasedSchema } from '../../postgres/fixture.js';
 import { open } from '../../sdk/client/fixture.js';
 

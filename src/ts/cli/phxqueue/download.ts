@@ -7,7 +7,7 @@ import { systemCode } from '../../common/files/disk.js';
 import { node_http } from '../../common/net/node_http.js';
 import { UsageError } from '../../common/options/command_line.js';
 import { errorMessage, PhxError } from '../../errors.js';
-import { fromProblem } from '../../sdk/errors.js';
+import { fromProblem } from '../../sdk/base/errors.js';
 import { Addresses } from '../../sdk/transport/addresses.js';
 import { headersFor } from '../../sdk/transport/headers.js';
 import { connectOptions, explain, hasSeveralAddresses } from './api.js';

@@ -2,9 +2,9 @@
 import { withoutStack } from '../../common/text/error_text.js';
 import { currentStep, describeChildren } from '../../common/text/step_text.js';
 import { pause } from '../../common/time/backoff.js';
-import { asPhxQueueError } from '../../sdk/errors.js';
-import { UNTAGGED_POLL_MS } from '../../sdk/follow.js';
-import { POLL_MS_MIN } from '../../sdk/status.js';
+import { UNTAGGED_POLL_MS } from '../../sdk/api/follow.js';
+import { POLL_MS_MIN } from '../../sdk/api/status.js';
+import { asPhxQueueError } from '../../sdk/base/errors.js';
 import { type Api, pollMsUntil, queuePath } from './api.js';
 import type { ClientOptions } from './command.js';
 import { type MessageWithStatus, type Progress, preview } from './messages.js';

@@ -6,7 +6,7 @@ import { BATCH_MESSAGES_MAX, DEFAULT_PRIORITY } from '../../common/queue_api/api
 import type { MessageJson } from '../../common/queue_api/message_fields.js';
 import { STACK_HEADING, splitError } from '../../common/text/error_text.js';
 import { currentStep, describeChildren, describeStep, describeStepError } from '../../common/text/step_text.js';
-import type { StatusJson } from '../../sdk/wire.js';
+import type { StatusJson } from '../../sdk/formats/wire.js';
 import { formatCount } from '../table.js';
 import { type Api, queuePath } from './api.js';
 import type { ClientOptions } from './command.js';

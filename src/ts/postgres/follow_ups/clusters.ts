@@ -1,8 +1,9 @@
 /** Tells apart the clusters whose workers share a database. docs/internals/outbox.md explains it. */
-import { PhxQueueError } from '../../sdk/errors.js';
-import { Source } from '../../sdk/sending/source.js';
-import type { Session } from '../../sdk/session.js';
-import { pathOf } from '../../sdk/wire.js';
+
+import { Source } from '../../sdk/api/source.js';
+import { PhxQueueError } from '../../sdk/base/errors.js';
+import { pathOf } from '../../sdk/formats/wire.js';
+import type { Session } from '../../sdk/session/session.js';
 import { type Queryable, runQuery, selectRows } from '../database.js';
 
 /** The most sources about which a cluster is asked before it gets its number. */

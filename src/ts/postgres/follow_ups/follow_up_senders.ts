@@ -2,8 +2,8 @@
 import type { Pool } from 'pg';
 import { shared } from '../../common/copies.js';
 import { describeError } from '../../common/text/describe.js';
-import { now, startTimer } from '../../sdk/clock.js';
-import type { Session } from '../../sdk/session.js';
+import { now, startTimer } from '../../sdk/base/clock.js';
+import type { Session } from '../../sdk/session/session.js';
 import { type Queryable, queryableOf, selectRows } from '../database.js';
 import { clusterNumber, clusterOfQueue, clusterOfReceipt } from './clusters.js';
 import type { Cluster } from './follow_up_statements.js';

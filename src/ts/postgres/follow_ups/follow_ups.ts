@@ -1,10 +1,10 @@
 /** Stores the `sendOnAck` messages of the inbox's handlers in their transactions, and sends them after the commit. */
 import { BATCH_MESSAGES_MAX } from '../../common/queue_api/api_limits.js';
-import { isFull, PhxQueueError } from '../../sdk/errors.js';
-import { Source } from '../../sdk/sending/source.js';
-import type { Session } from '../../sdk/session.js';
-import { pause } from '../../sdk/waiting.js';
-import { pathOf } from '../../sdk/wire.js';
+import { Source } from '../../sdk/api/source.js';
+import { isFull, PhxQueueError } from '../../sdk/base/errors.js';
+import { pause } from '../../sdk/base/waiting.js';
+import { pathOf } from '../../sdk/formats/wire.js';
+import type { Session } from '../../sdk/session/session.js';
 import { isAboutRows, type NumberedBatch, postBatch, toRowText } from '../batch.js';
 import { ignoreError } from '../connections.js';
 import { commitAndRead, type Queryable, runQuery, selectRows, toAscii } from '../database.js';

@@ -1,7 +1,7 @@
 /** Tracks the claims with work that share a transaction, because the failure of one can undo the others. */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { PhxQueueError } from '../../sdk/errors.js';
-import type { ClaimCall, Claims } from '../../sdk/working/claims.js';
+import { PhxQueueError } from '../../sdk/base/errors.js';
+import type { ClaimCall, Claims } from '../../sdk/leases/claims.js';
 
 interface Call extends ClaimCall {
   readonly claims: Claims;

@@ -1,6 +1,6 @@
 /** The keys of a message's rows in the inbox, which `once` and `claim` share. */
 import { withoutContinuations } from '../../common/queue_api/identity.js';
-import { inboxIdOf, Message } from '../../sdk/working/message.js';
+import { inboxIdOf, Message } from '../../sdk/api/message.js';
 
 /** The primary keys of a message's rows in the inbox. The first one is that of its own id. */
 export type Rows = readonly [string[], ...string[][]];

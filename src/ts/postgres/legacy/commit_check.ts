@@ -5,7 +5,7 @@
  * caught the query's error would return, and its message would be acknowledged without its writes.
  */
 import type { EventEmitter } from 'node:events';
-import { PhxQueueError } from '../../sdk/errors.js';
+import { PhxQueueError } from '../../sdk/base/errors.js';
 import { IDLE, ignoreError } from '../connections.js';
 import { adapt, driverOf, fieldOf, type Transaction } from '../transactions.js';
 import { findHiddenClient } from './hidden_client.js';

@@ -2,7 +2,7 @@
 import type { PoolClient, QueryResult } from 'pg';
 import { shared } from '../../common/copies.js';
 import { TIMER_MS_MAX } from '../../common/time/timers.js';
-import { endOfTurn } from '../../sdk/waiting.js';
+import { endOfTurn } from '../../sdk/base/waiting.js';
 import { codeOf, ignoreError, internalsOf, lastResult } from '../connections.js';
 import { effectOf, NestedTransactions } from './nested_transactions.js';
 import { type Statement, splitStatements } from './sql_lexer.js';

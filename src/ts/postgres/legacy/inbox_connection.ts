@@ -1,6 +1,6 @@
 /** The connection of one delivery. It watches that only the inbox ends the transaction. */
 import type { Pool, PoolClient, QueryResult } from 'pg';
-import { PhxQueueError } from '../../sdk/errors.js';
+import { PhxQueueError } from '../../sdk/base/errors.js';
 import {
   codeOf,
   discard,

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { QueryResult } from 'pg';
-import { PhxQueueError, warnOnce } from '../../sdk/errors.js';
+import { PhxQueueError, warnOnce } from '../../sdk/base/errors.js';
 import { codeOf } from '../connections.js';
 import { SERIALIZATION_FAILURE } from '../database.js';
 import type { Statement } from './sql_lexer.js';

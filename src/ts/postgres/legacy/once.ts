@@ -1,21 +1,21 @@
 /** The inbox: a record of handled messages, which commits in the same transaction as the handler's writes. */
 import type { Pool, PoolClient } from 'pg';
 import { shared } from '../../common/copies.js';
-import { now } from '../../sdk/clock.js';
-import { argumentError, PhxQueueError, warnOnce } from '../../sdk/errors.js';
-import { checkRange } from '../../sdk/limits.js';
-import { OptionReader } from '../../sdk/options.js';
-import { handled_messages } from '../../sdk/outbox_ids.js';
-import { unlessAborted } from '../../sdk/waiting.js';
+import { Message } from '../../sdk/api/message.js';
+import { handled_messages } from '../../sdk/api/outbox_ids.js';
+import { checkNotGenerator } from '../../sdk/api/worker_options.js';
+import { now } from '../../sdk/base/clock.js';
+import { argumentError, PhxQueueError, warnOnce } from '../../sdk/base/errors.js';
+import { checkRange } from '../../sdk/base/limits.js';
+import { OptionReader } from '../../sdk/base/options.js';
+import { unlessAborted } from '../../sdk/base/waiting.js';
+import type { Lease } from '../../sdk/leases/lease.js';
+import { resultFields } from '../../sdk/leases/outcome.js';
+import { TransactionSends } from '../../sdk/leases/transaction_sends.js';
 import type { Action } from '../../sdk/workflows/actions.js';
 import { checkingArguments, mistake } from '../../sdk/workflows/errors.js';
 import { encodeValue } from '../../sdk/workflows/values.js';
-import type { Lease } from '../../sdk/working/lease.js';
-import { Message } from '../../sdk/working/message.js';
-import { resultFields } from '../../sdk/working/outcome.js';
-import { TransactionSends } from '../../sdk/working/transaction_sends.js';
 import { work_listeners } from '../../sdk/working/worker.js';
-import { checkNotGenerator } from '../../sdk/working/worker_options.js';
 import { codeOf, IN_FAILED_TRANSACTION, ignoreError, takeConnection } from '../connections.js';
 import {
   checkPool,

@@ -2,9 +2,9 @@
 
 import { OUTBOX_ID, OUTBOX_ID_HEADER } from '../../common/queue_api/message_fields.js';
 import { describeValue } from '../../common/text/describe.js';
+import { outbox_lookups } from '../../sdk/api/outbox_ids.js';
+import { argumentError } from '../../sdk/base/errors.js';
 import { Client } from '../../sdk/client.js';
-import { argumentError } from '../../sdk/errors.js';
-import { outbox_lookups } from '../../sdk/outbox_ids.js';
 import { checkQueryable, type Queryable, selectRows } from '../database.js';
 
 /** The most batches whose ids one statement deletes. */

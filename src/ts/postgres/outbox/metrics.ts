@@ -1,5 +1,5 @@
 import { Gauge, type Registry } from 'prom-client';
-import { now } from '../../sdk/clock.js';
+import { now } from '../../sdk/base/clock.js';
 import { inTime } from '../connections.js';
 import { type Queryable, runQuery } from '../database.js';
 import { type OutboxStatus, status } from './status.js';

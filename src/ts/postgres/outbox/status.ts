@@ -1,7 +1,7 @@
 /** What an operator sees of the outbox. It needs no running relay. */
 
-import { checkRange } from '../../sdk/limits.js';
-import { OptionReader } from '../../sdk/options.js';
+import { checkRange } from '../../sdk/base/limits.js';
+import { OptionReader } from '../../sdk/base/options.js';
 import { checkQueryable, isEncodingError, type Queryable, selectRows } from '../database.js';
 import { checkQueueName } from '../schema/schema.js';
 

@@ -1,6 +1,6 @@
 /** Lets the relay look after the follow-ups of `inbox.once`, whose workers may all have changed to `inbox.claim`. */
 import { describeError } from '../../common/text/describe.js';
-import { now } from '../../sdk/clock.js';
+import { now } from '../../sdk/base/clock.js';
 import { selectRows } from '../database.js';
 import { clusterNumber, clusterOfQueue } from '../follow_ups/clusters.js';
 import { FollowUps, isQueueRefusal } from '../follow_ups/follow_ups.js';

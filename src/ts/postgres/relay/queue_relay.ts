@@ -1,9 +1,9 @@
 /** Sends the outbox rows of one queue, one batch at a time. */
 import { BATCH_MESSAGES_MAX } from '../../common/queue_api/api_limits.js';
 import { levelOf } from '../../common/queue_api/feature_levels.js';
-import { isFull, PhxQueueError } from '../../sdk/errors.js';
-import type { Session } from '../../sdk/session.js';
-import { pathOf } from '../../sdk/wire.js';
+import { isFull, PhxQueueError } from '../../sdk/base/errors.js';
+import { pathOf } from '../../sdk/formats/wire.js';
+import type { Session } from '../../sdk/session/session.js';
 import {
   type BatchOutcome,
   isAboutRows,

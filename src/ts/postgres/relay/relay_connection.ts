@@ -1,5 +1,5 @@
 import type { Pool, PoolClient } from 'pg';
-import { closedError } from '../../sdk/errors.js';
+import { closedError } from '../../sdk/base/errors.js';
 import { discard, ignoreError, queryAlone, takeConnection } from '../connections.js';
 import type { Queryable } from '../database.js';
 import { WAKE_CHANNEL } from '../schema/schema.js';

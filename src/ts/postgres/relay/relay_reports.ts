@@ -1,9 +1,9 @@
 /** Tells the cluster whether the relay has caught up, which `backup resume` waits for after a restore. */
 import { hash } from 'node:crypto';
 import { describeError } from '../../common/text/describe.js';
-import { now } from '../../sdk/clock.js';
-import { isFull, type PhxQueueError } from '../../sdk/errors.js';
-import { pause } from '../../sdk/waiting.js';
+import { now } from '../../sdk/base/clock.js';
+import { isFull, type PhxQueueError } from '../../sdk/base/errors.js';
+import { pause } from '../../sdk/base/waiting.js';
 import { selectRows } from '../database.js';
 import { needsOperator, type QueueRelay, type RelayContext } from './queue_relay.js';
 

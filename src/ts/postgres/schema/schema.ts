@@ -9,7 +9,7 @@ import {
 } from '../../common/queue_api/api_limits.js';
 import { DedupMode, OUTBOX_ID_HEADER, RETRY_FIELDS } from '../../common/queue_api/message_fields.js';
 import { describeValue } from '../../common/text/describe.js';
-import { argumentError } from '../../sdk/errors.js';
+import { argumentError } from '../../sdk/base/errors.js';
 import { LOCK_CLASS } from './relay_functions.js';
 
 /** The channel on which a commit wakes the relay. The payload is a queue's name. */

@@ -1,6 +1,6 @@
+import type { ReceivedJson } from '../formats/wire.js';
 import type { Handle } from '../transport/handles.js';
 import { ReceivedRecord } from '../transport/received_record.js';
-import type { ReceivedJson } from '../wire.js';
 import { Row, writeText } from './memory.js';
 
 /** The event loop's side of one row of shared memory. Many leases use it, one after the other. */

@@ -5,8 +5,8 @@
 import type { Worker } from 'node:worker_threads';
 import source from '#lease-thread';
 import { describeError } from '../../common/text/describe.js';
-import { now, startTimer, stopTimer } from '../clock.js';
-import { warnOnce } from '../errors.js';
+import { now, startTimer, stopTimer } from '../base/clock.js';
+import { warnOnce } from '../base/errors.js';
 import { BEAT_MS, Beat, type Notice, type Page, uptimeMs, type WorkerFacts } from './memory.js';
 
 /** The thread outlasts its last worker by this long, so that short-lived workers share one start. */

@@ -2,10 +2,10 @@
 
 import { NameCheck } from '../../common/options/option_check.js';
 import { OUTBOX_ID, OUTBOX_ID_HEADER } from '../../common/queue_api/message_fields.js';
-import type { EncodedBody } from '../body.js';
-import { queue_events } from '../events.js';
-import { optionsObject } from '../options.js';
-import { removeHandledId } from '../outbox_ids.js';
+import { queue_events } from '../api/events.js';
+import { removeHandledId } from '../api/outbox_ids.js';
+import { optionsObject } from '../base/options.js';
+import type { EncodedBody } from '../formats/body.js';
 import { copyOptions, MESSAGE_NAMES, type MessageOptions, type Outgoing, toOutgoing } from './outgoing.js';
 import type { SendDestination } from './send_calls.js';
 

@@ -14,11 +14,11 @@ import {
 } from '../../common/queue_api/message_check.js';
 import { dedupIdOfKind, KIND_HEADER } from '../../common/queue_api/message_fields.js';
 import { describeValue } from '../../common/text/describe.js';
-import type { EncodedBody } from '../body.js';
-import { argumentError, PhxQueueError, strictOptions } from '../errors.js';
-import { ignoreOption } from '../options.js';
+import { argumentError, PhxQueueError, strictOptions } from '../base/errors.js';
+import { ignoreOption } from '../base/options.js';
+import type { EncodedBody } from '../formats/body.js';
+import { formatInstant, toCamelName } from '../formats/wire.js';
 import type { CheckedMessage } from '../transport/calls.js';
-import { formatInstant, toCamelName } from '../wire.js';
 
 /** The options of one message. */
 export interface MessageOptions {

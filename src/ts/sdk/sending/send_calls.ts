@@ -1,9 +1,9 @@
 import { shareErrorClass } from '../../common/copies.js';
 import { NameCheck } from '../../common/options/option_check.js';
-import type { EncodedBody } from '../body.js';
-import { argumentError, PhxQueueError } from '../errors.js';
-import { queue_events } from '../events.js';
-import { OptionReader, optionsObject, readSignal } from '../options.js';
+import { queue_events } from '../api/events.js';
+import { argumentError, PhxQueueError } from '../base/errors.js';
+import { OptionReader, optionsObject, readSignal } from '../base/options.js';
+import type { EncodedBody } from '../formats/body.js';
 import { copyOptions, MESSAGE_NAMES, type MessageOptions, type Outgoing, toOutgoing } from './outgoing.js';
 import type { SentMessage } from './send_request.js';
 import { type Outcomes, onlyOutcome, type QueueSender } from './sender.js';

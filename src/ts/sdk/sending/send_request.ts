@@ -1,12 +1,12 @@
 /** Repeats one numbered request until each of its messages is stored or has failed for good. */
 import { Backoff } from '../../common/time/backoff.js';
-import { now } from '../clock.js';
-import { asPhxQueueError, fromProblem, isTransient, type PhxQueueError, withOutcome } from '../errors.js';
+import { now } from '../base/clock.js';
+import { asPhxQueueError, fromProblem, isTransient, type PhxQueueError, withOutcome } from '../base/errors.js';
+import { pause } from '../base/waiting.js';
+import { type ResultJson, resultsOf } from '../formats/wire.js';
 import { type CallName, CheckedSends } from '../transport/calls.js';
 import { RETRY_BACKOFF } from '../transport/request.js';
 import type { Transport } from '../transport/transport.js';
-import { pause } from '../waiting.js';
-import { type ResultJson, resultsOf } from '../wire.js';
 import type { Outgoing } from './outgoing.js';
 
 /** With these codes a server refuses several messages, although it might accept some of them alone. */

@@ -1,6 +1,6 @@
 /** The calls that a stream can carry, and the two bodies that have a compact form there. */
 import type { BinaryBody } from '../../common/encoding/binary_body.js';
-import type { ReceivedJson } from '../wire.js';
+import type { ReceivedJson } from '../formats/wire.js';
 
 /** Names a call of a queue. Over HTTP it becomes a POST to the route of its kind. */
 export interface CallName {

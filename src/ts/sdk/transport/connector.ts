@@ -2,7 +2,7 @@
 import { connect as connectTcp, isIP, type Socket } from 'node:net';
 import { type ConnectionOptions, connect as connectTls, createSecureContext, type SecureContext } from 'node:tls';
 import { addressTimeout } from '../../common/net/address_timeout.js';
-import { startTimeLimit } from '../clock.js';
+import { startTimeLimit } from '../base/clock.js';
 import { Addresses } from './addresses.js';
 
 const CONNECT_MS_MAX = 10_000;

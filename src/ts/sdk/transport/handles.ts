@@ -3,8 +3,8 @@ import { messageIdFormatter, receiptFormatter } from '../../common/queue_api/id_
 import { FrameKind } from '../../common/stream/stream_frames.js';
 import { ACK_RECORDS, HANDLES_MAX, OUTCOMES, type Outcomes } from '../../common/stream/stream_records.js';
 import type { FramePart, HandleFields } from '../../common/stream/stream_versions.js';
-import type { Problem } from '../errors.js';
-import type { ResultJson } from '../wire.js';
+import type { Problem } from '../base/errors.js';
+import type { ResultJson } from '../formats/wire.js';
 import { type CallName, CheckedSends, PlainAcks } from './calls.js';
 import { ReceivedRecord, readRecords } from './received_record.js';
 import { encodeRecords } from './record_writer.js';

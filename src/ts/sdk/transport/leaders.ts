@@ -1,5 +1,5 @@
 /** Sends the calls of each queue to the node that leads it, which saves a network hop. */
-import { now, startTimer, stopTimer } from '../clock.js';
+import { now, startTimer, stopTimer } from '../base/clock.js';
 import type { Endpoint } from './endpoint.js';
 
 /** Beyond this many queues, the oldest one is forgotten. */

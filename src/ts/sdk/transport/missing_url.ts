@@ -1,5 +1,5 @@
 /** Lets a client exist without a URL, as it must while a framework builds an application. */
-import { argumentError, type PhxQueueError } from '../errors.js';
+import { argumentError, type PhxQueueError } from '../base/errors.js';
 import { Transport, type TransportOptions } from './transport.js';
 
 /** Refuses every request. */

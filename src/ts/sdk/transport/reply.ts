@@ -4,7 +4,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import { parseHttpDate } from '../../common/net/http_date.js';
 import { type Payloads, PROBLEM } from '../../common/stream/stream_payloads.js';
 import { cutToLength } from '../../common/text/error_text.js';
-import { fromProblem, PhxQueueError, type Problem } from '../errors.js';
+import { fromProblem, PhxQueueError, type Problem } from '../base/errors.js';
 
 /** The largest reply: 8 MiB of messages, if JSON escapes every byte, and their other fields. */
 export const REPLY_BYTES_MAX = 64 * 1024 * 1024;

@@ -3,11 +3,11 @@
 import { STREAM_JSON_BYTES_MAX } from '../../common/stream/stream_frames.js';
 import { Backoff, type BackoffLimits } from '../../common/time/backoff.js';
 import { TIMER_MS_MAX } from '../../common/time/timers.js';
-import { now, STALL_MS_MIN, startTimer, stopTimer } from '../clock.js';
-import { abortError, closedError, isTransient, PhxQueueError, withOutcome } from '../errors.js';
-import { newId } from '../ids.js';
-import { onAbort, pause } from '../waiting.js';
-import { pathOf } from '../wire.js';
+import { now, STALL_MS_MIN, startTimer, stopTimer } from '../base/clock.js';
+import { abortError, closedError, isTransient, PhxQueueError, withOutcome } from '../base/errors.js';
+import { newId } from '../base/ids.js';
+import { onAbort, pause } from '../base/waiting.js';
+import { pathOf } from '../formats/wire.js';
 import { bodyLengthOf } from './calls.js';
 import { diagnose, isTlsFailure } from './connector.js';
 import type { Attempt, Endpoint, Receiving, Target } from './endpoint.js';

@@ -1,7 +1,7 @@
 /** The servers of one client, and what it has learnt about them. */
 import { type Logger, SILENT_LOGGER } from '../../common/diagnostics/logger.js';
 import { cleanValue } from '../../common/options/typed_values.js';
-import { argumentError, type PhxQueueError } from '../errors.js';
+import { argumentError, type PhxQueueError } from '../base/errors.js';
 import { defaultAuthorities } from './authorities.js';
 import type { TlsOptions } from './connector.js';
 import { Endpoint } from './endpoint.js';

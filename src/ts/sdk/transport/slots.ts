@@ -1,6 +1,6 @@
 /** Limits the HTTP requests that a client has in progress, because each needs a connection. */
-import { now } from '../clock.js';
-import { pause } from '../waiting.js';
+import { now } from '../base/clock.js';
+import { pause } from '../base/waiting.js';
 
 /** The most requests of one kind that a client has in progress at a server, without long polls. */
 export const REQUESTS_MAX = 128;

@@ -1,5 +1,5 @@
 /** An abort that a workflow gets as the failure of a step. */
-import type { Lease } from '../working/lease.js';
+import type { Lease } from '../leases/lease.js';
 import type { Call } from './call.js';
 import { StepFailedError } from './errors.js';
 

@@ -1,12 +1,12 @@
 /** Runs the application's code inside a step, and tells from which step a call comes. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { OUTBOX_ID_HEADER } from '../../common/queue_api/message_fields.js';
-import { excuseBlock } from '../blocks.js';
-import { now, startTimer, stopTimer } from '../clock.js';
-import { PhxQueueError } from '../errors.js';
-import { handled_messages } from '../outbox_ids.js';
-import { onAbort } from '../waiting.js';
-import type { Lease } from '../working/lease.js';
+import { handled_messages } from '../api/outbox_ids.js';
+import { excuseBlock } from '../base/blocks.js';
+import { now, startTimer, stopTimer } from '../base/clock.js';
+import { PhxQueueError } from '../base/errors.js';
+import { onAbort } from '../base/waiting.js';
+import type { Lease } from '../leases/lease.js';
 import type { Call } from './call.js';
 import { mistake } from './errors.js';
 import { RunningSteps } from './running_steps.js';

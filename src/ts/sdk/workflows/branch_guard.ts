@@ -1,7 +1,7 @@
 /** Keeps a run from taking another branch after a recorded failure whose class it could not restore. */
 import { hash } from 'node:crypto';
-import { PhxQueueError } from '../errors.js';
-import { pause } from '../waiting.js';
+import { PhxQueueError } from '../base/errors.js';
+import { pause } from '../base/waiting.js';
 import type { Call } from './call.js';
 import { asMistake, hasUncertainClass, type NextCall } from './errors.js';
 import type { Journal } from './journal.js';

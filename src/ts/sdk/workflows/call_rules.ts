@@ -1,7 +1,7 @@
 /** Finds the wrong uses of steps, such as a name that is used twice or a wait that lacks its `await`. */
 import { errorMessage } from '../../errors.js';
-import { argumentError, type PhxQueueError } from '../errors.js';
-import type { Lease } from '../working/lease.js';
+import { argumentError, type PhxQueueError } from '../base/errors.js';
+import type { Lease } from '../leases/lease.js';
 import type { Call } from './call.js';
 import { checkingArguments, isMistake, mistake } from './errors.js';
 import { type FailureLog, isKept } from './failure_log.js';

@@ -1,5 +1,5 @@
 /** The fields of an error that a journal keeps. docs/internals/workflows.md has their format. */
-import { ERROR_FIELDS_BYTES_MAX } from '../limits.js';
+import { ERROR_FIELDS_BYTES_MAX } from '../base/limits.js';
 
 /** A record has these apart from the other fields, or must not have them. */
 const RESERVED: readonly string[] = ['name', 'message', 'code', 'step', 'stack', 'constructor', '__proto__'];

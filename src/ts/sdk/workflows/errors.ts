@@ -3,8 +3,8 @@
 import { shared, shareErrorClass } from '../../common/copies.js';
 import { describeError } from '../../common/text/describe.js';
 import { cutText, cutToLength } from '../../common/text/error_text.js';
-import { argumentError, NonRetryableError, ORIGINAL_CLASSES, PhxQueueError } from '../errors.js';
-import { ERROR_BYTES_MAX } from '../limits.js';
+import { argumentError, NonRetryableError, ORIGINAL_CLASSES, PhxQueueError } from '../base/errors.js';
+import { ERROR_BYTES_MAX } from '../base/limits.js';
 import { findClass, identifyClass, mayBeMinified } from './error_classes.js';
 import { encodeFields, restoreClass, restoreFields } from './error_fields.js';
 

@@ -1,7 +1,7 @@
 /** One run of a workflow's handler: it admits calls, hands over their outcomes one at a time, and ends the lease when idle. */
-import { isFull, isNonRetryable, PhxQueueError } from '../errors.js';
-import { ConditionVariable, endOfTurn, oncePerTurn } from '../waiting.js';
-import type { Lease } from '../working/lease.js';
+import { isFull, isNonRetryable, PhxQueueError } from '../base/errors.js';
+import { ConditionVariable, endOfTurn, oncePerTurn } from '../base/waiting.js';
+import type { Lease } from '../leases/lease.js';
 import { Abort, abortFailure, isAbortError } from './abort.js';
 import { type Action, Actions } from './actions.js';
 import { BranchGuard, divergenceError } from './branch_guard.js';

@@ -1,8 +1,8 @@
 /** What one run knows of its message's journal. */
 import { hash } from 'node:crypto';
-import { PhxQueueError } from '../errors.js';
-import { JOURNAL_BYTES_MAX, JOURNAL_ENTRIES_MAX } from '../limits.js';
-import type { StepJson } from '../wire.js';
+import { PhxQueueError } from '../base/errors.js';
+import { JOURNAL_BYTES_MAX, JOURNAL_ENTRIES_MAX } from '../base/limits.js';
+import type { StepJson } from '../formats/wire.js';
 import { asMistake, type ErrorSummary } from './errors.js';
 import { decodeValue } from './values.js';
 

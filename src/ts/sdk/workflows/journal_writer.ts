@@ -2,12 +2,12 @@
 
 import { FrameKind } from '../../common/stream/stream_frames.js';
 import { Backoff, type BackoffLimits } from '../../common/time/backoff.js';
-import { now } from '../clock.js';
-import { asPhxQueueError, isFull, isTransient, PhxQueueError } from '../errors.js';
-import type { Session } from '../session.js';
-import { endOfTurn, pause } from '../waiting.js';
-import { pathOf } from '../wire.js';
-import type { Lease } from '../working/lease.js';
+import { now } from '../base/clock.js';
+import { asPhxQueueError, isFull, isTransient, PhxQueueError } from '../base/errors.js';
+import { endOfTurn, pause } from '../base/waiting.js';
+import { pathOf } from '../formats/wire.js';
+import type { Lease } from '../leases/lease.js';
+import type { Session } from '../session/session.js';
 import { asMistake, isTooOld, toUpgradeError } from './errors.js';
 import type { EntryJson } from './journal.js';
 import type { StepClock, StepSource } from './source.js';

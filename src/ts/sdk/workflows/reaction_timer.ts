@@ -1,5 +1,5 @@
 /** Delays a suspension after a final failure, which would hide the error from a handler that is still in a `finally` block. */
-import { startTimer, stopTimer } from '../clock.js';
+import { startTimer, stopTimer } from '../base/clock.js';
 import type { StepClock } from './source.js';
 
 /** How long a handler gets to end or to continue. */

@@ -1,8 +1,8 @@
 /** Tells the server which steps run for long, so that the status of their messages names them. */
-import { startTimer } from '../clock.js';
-import { BATCH_MESSAGES_MAX } from '../limits.js';
-import type { Session } from '../session.js';
-import { pathOf } from '../wire.js';
+import { startTimer } from '../base/clock.js';
+import { BATCH_MESSAGES_MAX } from '../base/limits.js';
+import { pathOf } from '../formats/wire.js';
+import type { Session } from '../session/session.js';
 
 /** A step is reported once it has run through a whole interval, so fast steps cost no request. */
 const INTERVAL_MS = 1_000;

@@ -1,7 +1,7 @@
 /** What a workflow's run needs from its message and from its worker. */
-import { now } from '../clock.js';
-import type { Session } from '../session.js';
-import type { Lease } from '../working/lease.js';
+import { now } from '../base/clock.js';
+import type { Lease } from '../leases/lease.js';
+import type { Session } from '../session/session.js';
 
 /** The message whose steps run. */
 export interface StepSource {

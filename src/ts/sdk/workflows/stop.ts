@@ -1,6 +1,6 @@
 /** The end of a run before its handler has ended: a suspension, a hand-over, a postponement, a failure or `continueAsNew`. */
-import { PhxQueueError } from '../errors.js';
-import type { Lease } from '../working/lease.js';
+import { PhxQueueError } from '../base/errors.js';
+import type { Lease } from '../leases/lease.js';
 import type { Call } from './call.js';
 import type { StepSource } from './source.js';
 

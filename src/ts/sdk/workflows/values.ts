@@ -1,9 +1,9 @@
 /** The names and values of steps and signals, as the HTTP API takes them. */
 import { describeValue } from '../../common/text/describe.js';
 import { errorMessage } from '../../errors.js';
-import { argumentError, PhxQueueError } from '../errors.js';
-import { toJsonBody } from '../json_body.js';
-import { KEY_BYTES_MAX, STEP_VALUE_BYTES_MAX } from '../limits.js';
+import { argumentError, PhxQueueError } from '../base/errors.js';
+import { KEY_BYTES_MAX, STEP_VALUE_BYTES_MAX } from '../base/limits.js';
+import { toJsonBody } from '../formats/json_body.js';
 
 /** Throws `invalid_argument` unless the journal can store the name unchanged. */
 export function checkName(kind: 'step' | 'signal', name: string): void {

@@ -1,7 +1,7 @@
 /** The calls for which a message may be suspended: its wait, the backoffs of its steps, and its invoked children. */
-import { startTimer, stopTimer } from '../clock.js';
-import { PhxQueueError } from '../errors.js';
-import { PENDING_STEPS_MAX } from '../limits.js';
+import { startTimer, stopTimer } from '../base/clock.js';
+import { PhxQueueError } from '../base/errors.js';
+import { PENDING_STEPS_MAX } from '../base/limits.js';
 import type { Call } from './call.js';
 import type { EntryJson } from './journal.js';
 import type { WriteReply } from './journal_writer.js';

@@ -1,13 +1,14 @@
 /** Takes one batch through its handler: decode, check the leases, call, settle. */
-import { now } from '../clock.js';
-import { PhxQueueError } from '../errors.js';
-import { queue_events } from '../events.js';
+
+import { queue_events } from '../api/events.js';
+import type { BatchHandler } from '../api/worker_options.js';
+import { now } from '../base/clock.js';
+import { PhxQueueError } from '../base/errors.js';
+import { expiryError } from '../leases/lease.js';
 import type { Execution } from '../workflows/execution.js';
 import { StepClock } from '../workflows/source.js';
 import { type Delivery, type HandlerRunner, isLasting, renew } from './handler_runner.js';
-import { expiryError } from './lease.js';
 import type { Held } from './lease_keeper.js';
-import type { BatchHandler } from './worker_options.js';
 
 /** Consecutive messages of one key, or one message without a key. */
 export interface KeyRun<Body> {

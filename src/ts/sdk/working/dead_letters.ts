@@ -1,12 +1,12 @@
 /** Calls the `onDeadLetter` of a worker. */
 import type { AsyncResource } from 'node:async_hooks';
 import { describeError } from '../../common/text/describe.js';
-import { startTimer, stopTimer } from '../clock.js';
-import { PhxQueueError } from '../errors.js';
-import type { Session } from '../session.js';
-import { pathOf, type StatusJson } from '../wire.js';
-import type { Lease } from './lease.js';
-import type { Message } from './message.js';
+import type { Message } from '../api/message.js';
+import { startTimer, stopTimer } from '../base/clock.js';
+import { PhxQueueError } from '../base/errors.js';
+import { pathOf, type StatusJson } from '../formats/wire.js';
+import type { Lease } from '../leases/lease.js';
+import type { Session } from '../session/session.js';
 
 /** The time limit of the request for a message's status. */
 const STATUS_MS = 5_000;

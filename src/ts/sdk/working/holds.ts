@@ -1,7 +1,7 @@
 /** Keeps a worker from starting the messages that were leased before a hold took effect on the server. */
 import type { HoldScope } from '../../common/queue_api/api_limits.js';
-import { startTimer, stopTimer } from '../clock.js';
-import type { Lease } from './lease.js';
+import { startTimer, stopTimer } from '../base/clock.js';
+import type { Lease } from '../leases/lease.js';
 
 /**
  * A release waits for the hold, or the server would deliver the message again at once. The wait has this limit, so that

@@ -1,7 +1,7 @@
-import type { PhxQueueError } from '../errors.js';
+import type { PhxQueueError } from '../base/errors.js';
+import type { Lease } from '../leases/lease.js';
 import type { DeadLetters } from './dead_letters.js';
 import type { Delivery, HandlerRunner, Sequence } from './handler_runner.js';
-import type { Lease } from './lease.js';
 import type { Held } from './lease_keeper.js';
 
 /** What a `KeyRun` needs of its worker. */

@@ -1,9 +1,9 @@
 /** The messages that a worker with the option `prefetch` holds until a slot is free. */
-import { now, startTimer, stopTimer } from '../clock.js';
-import { PARTITIONS_MAX } from '../limits.js';
+import { now, startTimer, stopTimer } from '../base/clock.js';
+import { PARTITIONS_MAX } from '../base/limits.js';
+import type { Lease } from '../leases/lease.js';
 import type { Delivery } from './handler_runner.js';
 import { KeyRun, type RunHost } from './key_run.js';
-import type { Lease } from './lease.js';
 import type { Held } from './lease_keeper.js';
 
 /** A message that has not started within this time is released, so that another worker can handle it. */

@@ -1,7 +1,7 @@
 import { Backoff, type BackoffLimits } from '../../common/time/backoff.js';
-import { now } from '../clock.js';
-import { isFull, PhxQueueError } from '../errors.js';
-import { pause } from '../waiting.js';
+import { now } from '../base/clock.js';
+import { isFull, PhxQueueError } from '../base/errors.js';
+import { pause } from '../base/waiting.js';
 import { StepClock } from '../workflows/source.js';
 import type { Held, LeaseKeeper } from './lease_keeper.js';
 

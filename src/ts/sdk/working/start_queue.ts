@@ -4,8 +4,8 @@
  */
 
 import { shared } from '../../common/copies.js';
-import { now } from '../clock.js';
-import { oncePerTurn } from '../waiting.js';
+import { now } from '../base/clock.js';
+import { oncePerTurn } from '../base/waiting.js';
 
 /** Handlers start for this long in one turn of the event loop. */
 const SLICE_MS = 10;

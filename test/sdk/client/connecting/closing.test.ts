@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import { type Client, NonRetryableError, type Worker } from '../../../../src/ts/index.js';
-import { queue_events } from '../../../../src/ts/sdk/events.js';
+import { queue_events } from '../../../../src/ts/sdk/api/events.js';
 import { gate } from '../fixture.js';
 import { scripted } from '../scripted_worker.js';
 

@@ -1,8 +1,8 @@
 /** Replies that are malformed, or that resemble the one error which a call expects. */
 import { randomUUID } from 'node:crypto';
 import test, { type ExecutionContext } from 'ava';
+import { outbox_lookups } from '../../../../src/ts/sdk/api/outbox_ids.js';
 import { Client } from '../../../../src/ts/sdk/client.js';
-import { outbox_lookups } from '../../../../src/ts/sdk/outbox_ids.js';
 import { untilIdle } from '../../../../src/ts/testing.js';
 import { type Answer, fakeServer, problem, type Seen } from '../fake_server.js';
 import { open } from '../fixture.js';

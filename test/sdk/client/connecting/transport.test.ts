@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { lineLogger } from '../../../../src/ts/common/diagnostics/logger.js';
-import { PhxQueueError } from '../../../../src/ts/sdk/errors.js';
+import { PhxQueueError } from '../../../../src/ts/sdk/base/errors.js';
 import { diagnose } from '../../../../src/ts/sdk/transport/connector.js';
 import { readReply } from '../../../../src/ts/sdk/transport/reply.js';
 import { Transport, type TransportOptions } from '../../../../src/ts/sdk/transport/transport.js';

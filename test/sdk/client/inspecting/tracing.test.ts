@@ -4,7 +4,7 @@ import { W3CTraceContextPropagator } from '@opentelemetry/core';
 import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-base';
 import test from 'ava';
 import { instrument } from '../../../../src/ts/opentelemetry.js';
-import { queue_events } from '../../../../src/ts/sdk/events.js';
+import { queue_events } from '../../../../src/ts/sdk/api/events.js';
 import { like } from '../../../support/like.js';
 import { nodeInProcess } from '../../../support/node.js';
 import { until } from '../../../support/waiting.js';

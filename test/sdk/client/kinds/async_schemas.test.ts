@@ -2,9 +2,9 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { SILENT_LOGGER } from '../../../../src/ts/common/diagnostics/logger.js';
-import type { BodySchema } from '../../../../src/ts/sdk/body.js';
-import { Queue } from '../../../../src/ts/sdk/queue.js';
-import { Session } from '../../../../src/ts/sdk/session.js';
+import { Queue } from '../../../../src/ts/sdk/api/queue.js';
+import type { BodySchema } from '../../../../src/ts/sdk/formats/body.js';
+import { Session } from '../../../../src/ts/sdk/session/session.js';
 import { fakeServer } from '../fake_server.js';
 import { gate, open } from '../fixture.js';
 import { scripted } from '../scripted_worker.js';

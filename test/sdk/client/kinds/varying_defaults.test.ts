@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { deserialize, serialize } from 'node:v8';
 import test from 'ava';
 import { z } from 'zod';
-import { BodyFormat, type BodySchema, bytesOf } from '../../../../src/ts/sdk/body.js';
+import { BodyFormat, type BodySchema, bytesOf } from '../../../../src/ts/sdk/formats/body.js';
 import { nodeInProcess } from '../../../support/node.js';
 import { assertEventually } from '../../../support/waiting.js';
 import { handle } from '../../workflows/scripted.js';

@@ -2,10 +2,10 @@
 import test, { type ExecutionContext } from 'ava';
 import { messageKey, stepKey } from '../../../../src/ts/common/queue_api/identity.js';
 import type { Queue } from '../../../../src/ts/index.js';
+import { Message } from '../../../../src/ts/sdk/api/message.js';
 import { QueueCalls } from '../../../../src/ts/sdk/lease_thread/program/queue_calls.js';
 import { ReceivedRecord } from '../../../../src/ts/sdk/transport/received_record.js';
 import { Transport } from '../../../../src/ts/sdk/transport/transport.js';
-import { Message } from '../../../../src/ts/sdk/working/message.js';
 import { startReceiver } from '../../../gateway/push/fixture.js';
 import { sqsClient } from '../../../gateway/sqs/fixture.js';
 import { like } from '../../../support/like.js';

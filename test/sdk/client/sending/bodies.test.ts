@@ -3,7 +3,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import { runInNewContext } from 'node:vm';
 import test from 'ava';
 import { z } from 'zod';
-import { BodyFormat, type BodyOptions, textCodec } from '../../../../src/ts/sdk/body.js';
+import { BodyFormat, type BodyOptions, textCodec } from '../../../../src/ts/sdk/formats/body.js';
 import { toOutgoing } from '../../../../src/ts/sdk/sending/outgoing.js';
 
 async function encode(body: unknown, options: object = {}) {

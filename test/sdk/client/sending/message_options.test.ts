@@ -4,7 +4,7 @@ import test, { type ExecutionContext } from 'ava';
 import { createProgram } from '../../../../src/ts/cli/phxqueue/program.js';
 import type { MessageOptions, Queue } from '../../../../src/ts/client.js';
 import { queue_events } from '../../../../src/ts/client.js';
-import { toCamelName } from '../../../../src/ts/sdk/wire.js';
+import { toCamelName } from '../../../../src/ts/sdk/formats/wire.js';
 import { like } from '../../../support/like.js';
 import { nodeInProcess } from '../../../support/node.js';
 import { fakeServer, problem, type Seen } from '../fake_server.js';

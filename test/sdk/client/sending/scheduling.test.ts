@@ -3,7 +3,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { getEventListeners } from 'node:events';
 import { setTimeout as sleep, setImmediate as turn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { Message } from '../../../../src/ts/sdk/working/message.js';
+import { Message } from '../../../../src/ts/sdk/api/message.js';
 import { collect } from '../../../support/collector.js';
 import { until } from '../../../support/waiting.js';
 import { gate, range } from '../fixture.js';

@@ -1,7 +1,7 @@
 // The sender's guards against rare races, with a transport whose every reply the test decides.
 import { setImmediate as turn } from 'node:timers/promises';
 import test from 'ava';
-import { PhxQueueError } from '../../../../src/ts/sdk/errors.js';
+import { PhxQueueError } from '../../../../src/ts/sdk/base/errors.js';
 import { QueueSender } from '../../../../src/ts/sdk/sending/sender.js';
 import type { RequestOptions } from '../../../../src/ts/sdk/transport/transport.js';
 import { like } from '../../../support/like.js';

@@ -1,7 +1,7 @@
 /** A handler calls `ack` while its follow-ups have no room, against a scripted server. */
 import test from 'ava';
 import type { Queue } from '../../../../src/ts/index.js';
-import { Message } from '../../../../src/ts/sdk/working/message.js';
+import { Message } from '../../../../src/ts/sdk/api/message.js';
 import { gate } from '../fixture.js';
 import { type Judge, scripted } from '../scripted_worker.js';
 

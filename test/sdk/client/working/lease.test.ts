@@ -1,11 +1,11 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import test from 'ava';
 import { FrameKind } from '../../../../src/ts/common/stream/stream_frames.js';
-import { PhxQueueError } from '../../../../src/ts/sdk/errors.js';
-import { Lease } from '../../../../src/ts/sdk/working/lease.js';
+import { PhxQueueError } from '../../../../src/ts/sdk/base/errors.js';
+import { Lease } from '../../../../src/ts/sdk/leases/lease.js';
+import { Repeater } from '../../../../src/ts/sdk/leases/repeater.js';
+import { type OnEnd, Settler } from '../../../../src/ts/sdk/leases/settler.js';
 import { LeaseKeeper } from '../../../../src/ts/sdk/working/lease_keeper.js';
-import { Repeater } from '../../../../src/ts/sdk/working/repeater.js';
-import { type OnEnd, Settler } from '../../../../src/ts/sdk/working/settler.js';
 import { like } from '../../../support/like.js';
 import { until } from '../../../support/waiting.js';
 import { gate } from '../fixture.js';

@@ -5,7 +5,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import test, { type ExecutionContext } from 'ava';
 import { SILENT_LOGGER } from '../../../../src/ts/common/diagnostics/logger.js';
-import { Session } from '../../../../src/ts/sdk/session.js';
+import { Session } from '../../../../src/ts/sdk/session/session.js';
 import { Transport } from '../../../../src/ts/sdk/transport/transport.js';
 import { assertEventually } from '../../../support/waiting.js';
 import { fakeServer, problem } from '../fake_server.js';

@@ -1,7 +1,7 @@
 /** The requests of a worker with `prefetch`. The clock is frozen unless a test moves it, so the tests are serial. */
 import test, { type ExecutionContext } from 'ava';
 import type { WorkOptions } from '../../../../src/ts/index.js';
-import { Lease } from '../../../../src/ts/sdk/working/lease.js';
+import { Lease } from '../../../../src/ts/sdk/leases/lease.js';
 import { until } from '../../../support/waiting.js';
 import { gate, range } from '../fixture.js';
 import type { Judge, Scripted } from '../scripted_worker.js';

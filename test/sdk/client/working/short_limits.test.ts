@@ -5,7 +5,7 @@ import { mock } from 'node:test';
 import timers from 'node:timers';
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import type { Queue } from '../../../../src/ts/sdk/queue.js';
+import type { Queue } from '../../../../src/ts/sdk/api/queue.js';
 import { like } from '../../../support/like.js';
 import { TEST_TIMEOUT_MS } from '../../../support/waiting.js';
 import { type Answer, fakeServer, problem, type Seen } from '../fake_server.js';

@@ -1,7 +1,7 @@
 // Suspects that share their process, where the conformance suite cannot arrange the server's answers.
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
-import { Isolation } from '../../../../src/ts/sdk/working/isolation.js';
+import { Isolation } from '../../../../src/ts/sdk/session/isolation.js';
 import { until } from '../../../support/waiting.js';
 import { gate, range } from '../fixture.js';
 import { scripted } from '../scripted_worker.js';

@@ -1,6 +1,6 @@
 /** Sends batches at a fixed rate, and consumes them at once. */
 import assert from 'node:assert/strict';
-import { pause } from '../../../../src/ts/sdk/waiting.js';
+import { pause } from '../../../../src/ts/sdk/base/waiting.js';
 import type { CheckedQueue } from './checked_queue.js';
 
 const BATCH_MAX = 250;

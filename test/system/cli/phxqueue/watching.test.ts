@@ -1,6 +1,6 @@
 // Runs the commands that show a job's progress and log against a real store and gateway.
 import test, { type ExecutionContext } from 'ava';
-import { toReason, withLog } from '../../../../src/ts/sdk/working/outcome.js';
+import { toReason, withLog } from '../../../../src/ts/sdk/leases/outcome.js';
 import { problem, proxy } from '../../../sdk/client/fake_server.js';
 import { like } from '../../../support/like.js';
 import type { Run } from '../../../support/processes.js';

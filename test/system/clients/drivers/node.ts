@@ -4,8 +4,8 @@ import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import * as sdk from '../../../../src/ts/client.js';
 import { SILENT_LOGGER } from '../../../../src/ts/common/diagnostics/logger.js';
+import { toCamelCase, toSnakeCase } from '../../../../src/ts/sdk/formats/wire.js';
 import { skipWaits } from '../../../../src/ts/sdk/waits_in_tests.js';
-import { toCamelCase, toSnakeCase } from '../../../../src/ts/sdk/wire.js';
 import type { Json } from '../driver.js';
 
 const CODECS: Json = { bytes: sdk.bytesCodec, text: sdk.textCodec };

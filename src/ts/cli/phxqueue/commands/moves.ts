@@ -5,7 +5,7 @@ import { UsageError } from '../../../common/options/command_line.js';
 import { splitList } from '../../../common/options/typed_values.js';
 import { printable } from '../../../common/text/printable.js';
 import type { CancellationJson, MoveJson, MovesJson } from '../../../gateway/api/queues/move_routes.js';
-import { PhxQueueError } from '../../../sdk/errors.js';
+import { PhxQueueError } from '../../../sdk/base/errors.js';
 import { formatBytes, formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, findCommand, makeDefault } from '../command.js';

@@ -4,7 +4,7 @@ import { UsageError } from '../../../common/options/command_line.js';
 import { cleanValue } from '../../../common/options/typed_values.js';
 import { formatDuration } from '../../../common/time/duration.js';
 import type { PushJson } from '../../../gateway/push/push_routes.js';
-import { PhxQueueError } from '../../../sdk/errors.js';
+import { PhxQueueError } from '../../../sdk/base/errors.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
 import { inputOption, linesOf, readOptionFile, valueIn } from '../input.js';

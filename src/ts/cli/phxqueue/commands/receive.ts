@@ -3,11 +3,11 @@
 import { hostname } from 'node:os';
 import { type Command, Option } from 'commander';
 import { errorMessage } from '../../../errors.js';
-import { asPhxQueueError, fromProblem, type Problem } from '../../../sdk/errors.js';
-import { cancelReceive } from '../../../sdk/lost_deliveries.js';
-import { StableKeysDeclaration } from '../../../sdk/stable_keys.js';
-import { pause } from '../../../sdk/waiting.js';
-import type { ResultJson } from '../../../sdk/wire.js';
+import { asPhxQueueError, fromProblem, type Problem } from '../../../sdk/base/errors.js';
+import { pause } from '../../../sdk/base/waiting.js';
+import type { ResultJson } from '../../../sdk/formats/wire.js';
+import { cancelReceive } from '../../../sdk/leases/lost_deliveries.js';
+import { StableKeysDeclaration } from '../../../sdk/session/stable_keys.js';
 import { formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, type ClientOptions } from '../command.js';

@@ -3,7 +3,7 @@ import { type Command, Option } from 'commander';
 import { decodeText } from '../../../common/files/text_encoding.js';
 import { UsageError } from '../../../common/options/command_line.js';
 import { cleanPath } from '../../../common/options/typed_values.js';
-import { PhxQueueError } from '../../../sdk/errors.js';
+import { PhxQueueError } from '../../../sdk/base/errors.js';
 import type { NameInQueue, PausedList } from '../../../store/backup/pause.js';
 import { formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';

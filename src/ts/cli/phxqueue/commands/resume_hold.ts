@@ -4,7 +4,7 @@ import { Option } from 'commander';
 import { RESTORED_WORKFLOWS_MAX, RESUME_ADVICE } from '../../../common/queue_api/restore_hold.js';
 import type { RestoredWorkflows } from '../../../gateway/api/cluster/resume_routes.js';
 import type { Relay, Relays } from '../../../gateway/api/outbox/relay_routes.js';
-import { PhxQueueError } from '../../../sdk/errors.js';
+import { PhxQueueError } from '../../../sdk/base/errors.js';
 import { formatCount } from '../../table.js';
 import { type Api, withApi } from '../api.js';
 import type { ClientOptions } from '../command.js';

@@ -2,7 +2,7 @@
 import { type Command, Option } from 'commander';
 import { UsageError } from '../../../common/options/command_line.js';
 import { formatDuration } from '../../../common/time/duration.js';
-import type { ScheduleJson } from '../../../sdk/schedules.js';
+import type { ScheduleJson } from '../../../sdk/api/schedules.js';
 import { queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';

@@ -13,7 +13,7 @@ import {
 } from '../../../common/queue_api/message_check.js';
 import { RETRY_FIELDS } from '../../../common/queue_api/message_fields.js';
 import { Backoff, pause } from '../../../common/time/backoff.js';
-import { fromProblem, isTransient, type Problem } from '../../../sdk/errors.js';
+import { fromProblem, isTransient, type Problem } from '../../../sdk/base/errors.js';
 import { formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, type ClientOptions } from '../command.js';

@@ -4,7 +4,7 @@
  */
 import { parentPort, workerData } from 'node:worker_threads';
 import { BEAT_MS, Beat, type Notice, uptimeMs } from '../memory.js';
-import { HeldLeases } from './held_leases.js';
+import { HeldLeases } from './kept_leases.js';
 import { QueueCalls } from './queue_calls.js';
 import { UnreadDeliveries } from './unread_deliveries.js';
 

@@ -1,0 +1,220 @@
+/** Spawns the children of a workflow, and lists their outcomes. */
+import { hash } from 'node:crypto';
+import { NameCheck } from '../../common/options/option_check.js';
+import { describeValue } from '../../common/text/describe.js';
+import { BATCH_MESSAGES_MAX } from '../base/limits.js';
+import { bytesOf } from '../formats/body.js';
+import { pathOf, type StatusJson } from '../formats/wire.js';
+import { toForwarded } from '../sending/ack_send.js';
+import { MESSAGE_NAMES, type Outgoing } from '../sending/outgoing.js';
+import type { BatchMessage, SendDestination } from '../sending/send_calls.js';
+import type { Action } from '../workflows/actions.js';
+import type { Call } from '../workflows/call.js';
+import { asMistake, checkingArguments, mistake, StepFailedError } from '../workflows/errors.js';
+import type { Execution } from '../workflows/execution.js';
+import type { WriteReply } from '../workflows/journal_writer.js';
+import { decodeValue } from '../workflows/values.js';
+import { queueOf, type SendTarget } from './kind.js';
+import { type ChildCounts, type GroupStatus, toResult } from './status.js';
+import type { SpawnOptions } from './step.js';
+
+/** The size of a part of a spawn that has several messages. It is below the default limit of nginx. */
+const PART_BYTES_MAX = 512 * 1024;
+/** Children of an array are encoded at the call up to these limits. The others wait for their part, which bounds the memory. */
+const EARLY_CHILDREN_MAX = 10_000;
+const EARLY_BYTES_MAX = 16 * 1024 * 1024;
+const CHILD_CHECK = new NameCheck('field of a child', { body: true, ...MESSAGE_NAMES });
+
+/** One message of `Step.spawn`. */
+export type ChildMessage<Body = unknown> = Omit<BatchMessage<Body>, 'dedupId' | 'dedupMode' | 'maxDelayMs'>;
+
+/** The end of a child. Its result and reason are absent if the spawning API key may not read its queue and group. */
+export interface ChildOutcome<Result = unknown>
+  extends Pick<GroupStatus<Result>, 'result' | 'resultOmitted' | 'reason'> {
+  /** The child's position among all children of its parent, from 0. */
+  readonly index: number;
+  readonly queue: string;
+  /** Absent if the child is lost. */
+  readonly id?: string;
+  /** A child is `lost` if it has disappeared, for example with its queue. */
+  readonly outcome: 'acknowledged' | 'dead_lettered' | 'expired' | 'purged' | 'aborted' | 'lost';
+}
+
+/** The state of a workflow's children when `Step.join` ended. */
+export interface JoinResult<Result = unknown> extends ChildCounts {
+  readonly timedOut: boolean;
+  /** Lists, by index, the children that had failed or had a result. It needs the right `read`. */
+  children(): AsyncGenerator<ChildOutcome<Result>, void>;
+}
+
+interface ChildrenPage {
+  readonly children: (ChildOutcome<string> & Pick<StatusJson, 'result_base64' | 'result_omitted'>)[];
+  readonly next: string | number | null;
+}
+
+/** The value of the entry of an `invoke`. */
+interface InvokedJson extends Pick<StatusJson, 'reason' | 'result' | 'result_base64' | 'result_omitted'> {
+  readonly outcome: ChildOutcome['outcome'] | 'timed_out';
+}
+
+/** The fields of a spawn that all of its parts share. */
+interface SpawnFields {
+  readonly group: string | undefined;
+  readonly on_dead_child: 'wait' | undefined;
+  readonly invoke?: true;
+  readonly timeout_ms?: number | undefined;
+}
+
+/** Checks the options that `spawn` and `invoke` share. The default is not sent, because older servers refuse its field. */
+export function toSpawnFields({ group, onDeadChild }: SpawnOptions): SpawnFields {
+  if (!['fail', 'wait'].includes(onDeadChild ?? 'fail'))
+    throw mistake(`onDeadChild must be 'fail' or 'wait', not ${describeValue(onDeadChild)}`);
+  return { group, on_dead_child: onDeadChild === 'wait' ? onDeadChild : undefined };
+}
+
+/** Records a spawn in parts, and resolves to the reply to the last one. It holds one part of an iterator in memory. */
+export function spawnChildren<Input, Body>(
+  execution: Execution,
+  call: Call,
+  target: SendTarget<Input, Body>,
+  children: Iterable<BatchMessage<Input>> | AsyncIterable<BatchMessage<Input>>,
+  fields: SpawnFields,
+): Promise<WriteReply> {
+  const queue = queueOf(target);
+  if (typeof queue?.forwardingFrom !== 'function') {
+    throw mistake(`${call.kind} needs a queue, such as client.queue(name), not ${describeValue(queue)}`);
+  }
+  if (!(Symbol.iterator in Object(children) || Symbol.asyncIterator in Object(children))) {
+    throw mistake(`spawn needs an array or another iterable of messages, not ${describeValue(children)}`);
+  }
+  const destination = checkingArguments(() => queue.forwardingFrom(execution.source.session, call.kind));
+  // The spawn may have to wait for its turn, and the handler may change its objects meanwhile.
+  const copy: BatchMessage<Input>[] | undefined = Array.isArray(children) ? [...children] : undefined;
+  const early = encodeFirst(destination, copy ?? []);
+  let messages: Outgoing[] = [];
+  let [seen, stored, bytes] = [0, 0, 0];
+  const store = async ({ timeout }: Action, done: boolean): Promise<WriteReply> => {
+    if (timeout !== undefined) throw timeout;
+    const part = { name: call.name, queue: queue.name, first_index: stored, done, ...fields };
+    const start_index = stored === 0 ? execution.startIndexOf(call) : undefined;
+    const reply = await writePart(execution, messages, { start_index, ...part });
+    [stored, messages, bytes] = [reply.count ?? 0, [], 0];
+    return reply;
+  };
+  return execution.spawnInTurn(call, async (action) => {
+    for await (const child of copy ?? children) {
+      seen += 1;
+      if (seen <= stored) continue;
+      const outgoing = await (early[seen - 1] ?? encodeChild(destination, child));
+      const is_full = messages.length === BATCH_MESSAGES_MAX || (bytes > 0 && bytes + outgoing.bytes > PART_BYTES_MAX);
+      if (is_full) await store(action, false);
+      // The reply may show that an earlier attempt has stored this child too.
+      if (seen <= stored) continue;
+      messages.push(outgoing);
+      bytes += outgoing.bytes;
+    }
+    return store(action, true);
+  });
+}
+
+/**
+ * A child's identity in the inbox must not depend on a random default. A server that cannot take the digests of the given
+ * bodies therefore gets those bodies.
+ */
+function writePart(execution: Execution, children: readonly Outgoing[], fields: object): Promise<WriteReply> {
+  const part = { messages: children.map(({ json }) => json), ...fields };
+  if (children.every(({ given }) => given === undefined)) return execution.write('spawn', part);
+  const body_digests = children.map(({ given }) => (given ? hash('sha256', bytesOf(given)) : ''));
+  const messages = children.map(({ json, given }) =>
+    given ? { ...json, body: given.body, body_base64: given.body_base64 } : json,
+  );
+  return execution.writeEither('spawn', { body_digests, ...part }, { messages, ...fields });
+}
+
+function encodeFirst<Input>(
+  destination: Omit<SendDestination<Input>, 'sender'>,
+  children: readonly BatchMessage<Input>[],
+): (Outgoing | Promise<Outgoing>)[] {
+  const encodings: (Outgoing | Promise<Outgoing>)[] = [];
+  let bytes = 0;
+  for (const child of children) {
+    if (encodings.length === EARLY_CHILDREN_MAX || bytes >= EARLY_BYTES_MAX) break;
+    const encoding = encodeChild(destination, child);
+    // The spawn reports a failure in its turn.
+    if (encoding instanceof Promise) encoding.catch(() => undefined);
+    // An asynchronous schema hides the size.
+    bytes += encoding instanceof Promise ? PART_BYTES_MAX : encoding.bytes;
+    encodings.push(encoding);
+  }
+  return encodings;
+}
+
+/** Returns a promise only for an invalid child, or if the queue's schema is asynchronous. */
+function encodeChild<Input>(
+  destination: Omit<SendDestination<Input>, 'sender'>,
+  child: BatchMessage<Input>,
+): Outgoing | Promise<Outgoing> {
+  const refuse = (error: unknown) => Promise.reject(asMistake(error));
+  try {
+    checkChild(child);
+    const outgoing = toForwarded(destination, child.body, child);
+    return outgoing instanceof Promise ? outgoing.catch(refuse) : outgoing;
+  } catch (error) {
+    return refuse(error);
+  }
+}
+
+function checkChild(child: BatchMessage<unknown>): void {
+  if (typeof child !== 'object' || child === null || !('body' in child)) {
+    throw mistake(`each child must be an object such as { body }, not ${describeValue(child)}`);
+  }
+  if ((child.dedupId ?? undefined) !== undefined) {
+    throw mistake('a child cannot have a dedupId: spawn stores it once anyway');
+  }
+  CHILD_CHECK.check(child);
+}
+
+/** Converts the value of the entry of an `invoke` to the child's result. Throws `StepFailedError` if there is none. */
+export function toInvokeResult<Result>(step: string, text: string | undefined): Result {
+  const json = decodeValue<InvokedJson>(text);
+  const { outcome, reason, result_omitted } = json;
+  if (outcome === 'acknowledged' && result_omitted === undefined) return toResult<Result>(json).result as Result;
+  const [code, problem] =
+    outcome === 'acknowledged'
+      ? ['result_omitted', `is acknowledged, but its result was not stored (${result_omitted})`]
+      : [outcome, outcome === 'timed_out' ? 'has timed out' : `is ${outcome}`];
+  const message = `the child of step "${step}" ${problem}${reason ? `: ${reason}` : ''}`;
+  throw new StepFailedError(step, { name: 'ChildFailedError', message, code });
+}
+
+/** Converts the value of a join's entry. */
+export function toJoinResult<Result>(
+  execution: Execution,
+  text: string | undefined,
+  spawn?: string,
+): JoinResult<Result> {
+  const { total, acknowledged, failed, timed_out } = decodeValue<ChildCounts & { timed_out: boolean }>(text);
+  const children = () => listChildren<Result>(execution, acknowledged + failed, spawn);
+  const joined = { total, acknowledged, failed, timedOut: timed_out, children };
+  return Object.defineProperty(joined, 'children', { enumerable: false });
+}
+
+async function* listChildren<Result>(
+  execution: Execution,
+  finished: number,
+  spawn: string | undefined,
+): AsyncGenerator<ChildOutcome<Result>, void> {
+  if (finished === 0) return;
+  const { session, queue, group, id } = execution.source;
+  let after: string | number | undefined;
+  do {
+    const query = { group, spawn, finished, after, limit: BATCH_MESSAGES_MAX };
+    const path = pathOf(queue, 'messages', id, 'children');
+    const page = await execution.read<ChildrenPage>(() => session.request('GET', path, { query }));
+    for (const json of page.children) {
+      const { result, result_base64, result_omitted, ...child } = json;
+      yield { ...child, ...toResult<Result>(json) };
+    }
+    after = page.next ?? undefined;
+  } while (after !== undefined);
+}

@@ -1,0 +1,175 @@
+import { shareClass } from '../../common/copies.js';
+import { asChoice } from '../../common/options/option_values.js';
+import { readField } from '../../common/queue_api/message_check.js';
+import { argumentError, PhxQueueError } from '../base/errors.js';
+import { OptionReader, optionsObject } from '../base/options.js';
+import { formatInstant, pathOf, toCamelCase, toSnakeCase } from '../formats/wire.js';
+import type { Session } from '../session/session.js';
+import { namingUpgrade } from '../workflows/errors.js';
+import type { PushInfo, PushOptions } from './push.js';
+import type { GroupChanges, GroupInfo, NewGroupSettings, PurgeFilter, TenantInfo } from './settings.js';
+import { settingsRequest } from './settings_options.js';
+
+/** Options of `Group.replay`. */
+export interface ReplayOptions {
+  /**
+   * Leaves out the messages that the group has had, which suits a corrected filter.
+   * @default false
+   */
+  readonly onlySkipped?: boolean | undefined;
+  /**
+   * Gives the messages and their steps new idempotency keys, so that their work takes effect again: neither a provider nor
+   * the inbox skips it. The queue needs `stableKeys`.
+   * @default false
+   */
+  readonly newKeys?: boolean | undefined;
+}
+
+const TENANTS_OPTIONS = new OptionReader<{ readonly limit?: number }>('tenants', { limit: 'number' });
+const REPLAY_OPTIONS = new OptionReader<ReplayOptions>('replay', { onlySkipped: 'boolean', newKeys: 'boolean' });
+// biome-ignore format: the options share lines.
+const PUSH_OPTIONS = new OptionReader<PushOptions>('push', {
+  url: 'value', secret: 'value', rotateSecret: 'boolean', rotationMs: 'number', headers: 'record', concurrency: 'number',
+  timeoutMs: 'number',
+}, 'forward');
+
+/** Manages one group of a queue. A group receives every message, or those of its `kinds`, and its workers share them. */
+export class Group {
+  readonly name: string;
+  readonly #session: Session;
+  readonly #queue: string;
+  readonly #path: string;
+
+  /** @internal */
+  constructor(session: Session, queue: string, name: string) {
+    this.name = name;
+    this.#session = session;
+    this.#queue = queue;
+    this.#path = pathOf(queue, 'groups', name);
+  }
+
+  /**
+   * Creates the group. If it exists, this replaces all settings that it overrides, and logs a warning if that removes
+   * any. To change some of them, use `update` or `ifExists: 'update'`.
+   */
+  async create(settings: NewGroupSettings = {}): Promise<GroupInfo> {
+    const { start, if_exists, ...rest } = settingsRequest(optionsObject('create', settings, true), 'group');
+    const mode = asChoice(if_exists, ['replace', 'update']);
+    // A server before release 0.5.0 replaces, and does not know the field.
+    const body = {
+      ...rest,
+      start: asChoice(start, ['earliest', 'latest']),
+      if_exists: mode === 'replace' ? undefined : mode,
+    };
+    const info = toCamelCase<GroupInfo>(await this.#session.request('PUT', this.#path, { body }));
+    if (info.removedOverrides !== undefined && mode === undefined) {
+      const fields = { queue: this.#queue, group: this.name, removed: info.removedOverrides.join(', ') };
+      this.#session.logger.warn(fields, "group.create has removed overrides: use group.update, or ifExists: 'update'");
+    }
+    return info;
+  }
+
+  /**
+   * Changes only the given settings, in one step. Null removes an override. It also takes the result of `info`, and
+   * then changes the settings that differ from those in effect. It needs feature level 5.
+   */
+  async update(settings: GroupChanges): Promise<GroupInfo> {
+    const body = settingsRequest(optionsObject('update', settings, true), 'group update');
+    return toCamelCase(await this.#session.request('PATCH', this.#path, { body }));
+  }
+
+  /** Reads the group's settings and counts. */
+  async info(): Promise<GroupInfo> {
+    return toCamelCase(await this.#session.request('GET', this.#path));
+  }
+
+  /** Stops new deliveries. Workers can still settle the messages that they hold. */
+  async pause(): Promise<void> {
+    await this.#session.request('POST', `${this.#path}/pause`, { repeatable: true });
+  }
+
+  /** Ends a pause, and all holds of the group. */
+  async resume(): Promise<void> {
+    await this.#session.request('POST', `${this.#path}/resume`, { repeatable: true });
+  }
+
+  /**
+   * Discards the messages that the group has not settled, or those of one tenant or key, except dead letters. Resolves
+   * to their number.
+   */
+  async purge(filter?: PurgeFilter): Promise<number> {
+    // A tenant without its object, or a filter whose variable is unset by mistake, must not discard all messages.
+    const fields = ['tenant', 'key'] as const;
+    const is_filter = typeof filter === 'object' && filter !== null;
+    // A send takes an integer as its tenant too.
+    const texts = { tenant: readField('tenant', filter?.tenant), key: filter?.key };
+    const is_valid = is_filter
+      ? fields.some((name) => name in filter) &&
+        fields.every((name) => !(name in filter) || typeof texts[name] === 'string')
+      : filter === undefined || filter === null || typeof filter === 'boolean';
+    if (!is_valid) throw argumentError('the filter of a purge needs a tenant or a key, and both must be strings');
+    // JSON would leave out inherited fields, and the purge would then discard everything.
+    const options = { body: is_filter ? { ...filter, ...texts } : undefined, changeOf: this.#queue };
+    return (await this.#session.request<{ count: number }>('POST', `${this.#path}/purge`, options)).count;
+  }
+
+  /** Reads the tenants that have the most messages in the group, largest backlog first. `limit` is at most 1,000. */
+  async tenants(options: { readonly limit?: number } = {}): Promise<TenantInfo[]> {
+    const { limit = 100 } = TENANTS_OPTIONS.read(options);
+    const [path, query] = [pathOf(this.#queue, 'tenants'), { group: this.name, limit }];
+    return (await this.#session.request<{ tenants: object[] }>('GET', path, { query })).tenants.map((json) =>
+      toCamelCase(json),
+    );
+  }
+
+  /**
+   * Delivers again the messages that became ready at or after `since`, and resolves to their number. In a queue with
+   * `stableKeys`, it takes their dead letters in this group, and workflows keep their signals.
+   */
+  async replay(since: Date | number, options?: ReplayOptions): Promise<number> {
+    const { onlySkipped, newKeys } = REPLAY_OPTIONS.read(options);
+    const body = {
+      since: formatInstant('since', since),
+      only_skipped: onlySkipped || undefined,
+      new_keys: newKeys || undefined,
+    };
+    const reply = this.#session.request<{ count: number }>('POST', `${this.#path}/replay`, {
+      body,
+      changeOf: this.#queue,
+    });
+    return (await namingUpgrade('newKeys', 'new_keys', reply, 8)).count;
+  }
+
+  /**
+   * Makes the server deliver the group's messages to a URL, as signed POST requests, or replaces the push settings.
+   * Workers cannot receive from the group meanwhile. It also takes the result of `pushInfo`, and then keeps the headers.
+   */
+  async push(options: PushOptions): Promise<PushInfo> {
+    if (typeof options?.url !== 'string' && !(options?.url instanceof URL)) {
+      throw argumentError("push needs options with a URL, such as { url: 'https://example.com/hook' }");
+    }
+    const body = toSnakeCase(PUSH_OPTIONS.read(options));
+    return toCamelCase(await this.#session.request('PUT', `${this.#path}/push`, { body }));
+  }
+
+  /** Reads the push settings and the state of the receiver. Resolves to null if the group does not push. */
+  async pushInfo(): Promise<PushInfo | null> {
+    try {
+      return toCamelCase(await this.#session.request('GET', `${this.#path}/push`));
+    } catch (error) {
+      if (error instanceof PhxQueueError && error.code === 'not_found') return null;
+      throw error;
+    }
+  }
+
+  /** Ends the push and forgets its secret. The group keeps its messages, and workers can receive them. */
+  async stopPush(): Promise<void> {
+    await this.#session.request('DELETE', `${this.#path}/push`, { changeOf: this.#queue });
+  }
+
+  /** Deletes the group with its leases and dead letters. */
+  async delete(): Promise<void> {
+    await this.#session.request('DELETE', this.#path, { changeOf: this.#queue });
+  }
+}
+shareClass(Group, 'Group');

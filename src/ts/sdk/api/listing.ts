@@ -1,0 +1,62 @@
+/** Reads the pages of a listing of messages or dead letters. */
+import { describeValue } from '../../common/text/describe.js';
+import { abortError, PhxQueueError } from '../base/errors.js';
+import { optionsObject, readSignal } from '../base/options.js';
+import { type MessageJson, type StatusJson, toSnakeCase } from '../formats/wire.js';
+import type { Session } from '../session/session.js';
+import { namingUpgrade } from '../workflows/errors.js';
+import type { ListedMessage, ListingOptions } from './settings.js';
+
+/** The filters that have one of a few lower-case values. */
+const CHOICE_FILTERS = ['state', 'outcome', 'order'];
+
+type ListedJson = MessageJson & StatusJson & Pick<ListedMessage, 'state'>;
+
+interface Page {
+  readonly messages: readonly ListedJson[];
+  readonly next: string | null;
+}
+
+/** The checked options of a listing. */
+export interface Listing {
+  readonly filter: Readonly<Record<string, string>>;
+  readonly signal: AbortSignal | undefined;
+}
+
+/** Reads the options of a call that lists messages. The server refuses the names that it does not know. */
+export function readListing(call: string, options: ListingOptions): Listing {
+  const { contains, signal, ...others } = optionsObject(call, options, true);
+  const filter: Record<string, string> = {};
+  for (const [name, value] of Object.entries(toSnakeCase(others))) {
+    if (value === undefined || value === null) continue;
+    filter[name] = CHOICE_FILTERS.includes(name) ? String(value).toLowerCase() : String(value);
+  }
+  if (contains !== undefined && contains !== null) filter['contains'] = readSearchText(contains);
+  return { filter, signal: readSignal(signal) };
+}
+
+/** Yields the messages of all pages. A page of a search may be empty although further ones follow. */
+export async function* listMessages(
+  session: Session,
+  path: string,
+  { filter, signal }: Listing,
+): AsyncGenerator<ListedJson, void> {
+  let after: string | undefined;
+  do {
+    const reply = session.request<Page>('GET', path, { query: { after, ...filter }, signal });
+    const page = await namingUpgrade('kind', 'kind', namingUpgrade('contains', 'contains', reply, 6), 7);
+    for (const json of page.messages) {
+      if (signal?.aborted) throw abortError(signal);
+      yield json;
+    }
+    after = page.next ?? undefined;
+  } while (after !== undefined);
+}
+
+/** A query would turn a regular expression or half an emoji into another text. The server checks the size. */
+function readSearchText(given: unknown): string {
+  const text = typeof given === 'bigint' || Number.isSafeInteger(given) ? String(given) : given;
+  if (typeof text === 'string' && text !== '' && text.isWellFormed()) return text;
+  const problem = `contains must be a non-empty string of valid Unicode, not ${describeValue(given)}`;
+  throw new PhxQueueError('invalid_argument', problem, { field: 'contains' });
+}

@@ -1,0 +1,428 @@
+/** The messages that applications see. */
+
+import { foreignClass, shareClass } from '../../common/copies.js';
+import { asNumber } from '../../common/options/option_values.js';
+import { DEFAULT_PRIORITY, HOLD_SCOPES } from '../../common/queue_api/api_limits.js';
+import { messageKey, plainInboxId } from '../../common/queue_api/identity.js';
+import { KIND_HEADER } from '../../common/queue_api/message_fields.js';
+import { describeValue } from '../../common/text/describe.js';
+import { argumentError, NonRetryableError, PhxQueueError } from '../base/errors.js';
+import { ACK_SENDS_MAX, checkRange, DELAY_MS_MAX, LEASE_MS_MAX } from '../base/limits.js';
+import { OptionReader } from '../base/options.js';
+import { bytesOf, type DecodedBody } from '../formats/body.js';
+import { type MessageJson, type ReceivedJson, toCamelCase } from '../formats/wire.js';
+import type { Lease } from '../leases/lease.js';
+import { appendToLog, resultFields, toProgress, toReason } from '../leases/outcome.js';
+import { TransactionSends } from '../leases/transaction_sends.js';
+import type { MessageOptions } from '../sending/outgoing.js';
+import type { Session } from '../session/session.js';
+import { mistake } from '../workflows/errors.js';
+import { Execution } from '../workflows/execution.js';
+import type { WorkerState } from '../workflows/source.js';
+import { queueOf, type SendTarget } from './kind.js';
+import { type MessageParent, type RecordedStep, toRecordedStep } from './status.js';
+import type { Step } from './step.js';
+import { newStep } from './step_calls.js';
+
+/** Where a message failed before it moved to a dead-letter queue. */
+export interface MessageOrigin {
+  readonly queue: string;
+  readonly group: string;
+  readonly id: string;
+  readonly reason: string;
+  readonly attempts: number;
+  readonly sentAt: Date;
+  readonly dedupId?: string;
+  /** The step in which its workflow has failed. */
+  readonly failedStep?: string;
+}
+
+/** Options of `Message.ack`. */
+export interface AckOptions {
+  /** Stored as JSON, whether or not the queue has `keepResults`. If it cannot be stored, the status says why. */
+  readonly result?: unknown;
+}
+
+/** Options of `Message.nack`. */
+export interface NackOptions {
+  /**
+   * The wait before the retry.
+   * @default the group's backoff
+   */
+  readonly delayMs?: number | undefined;
+  /** The error, which the message's status keeps. It is cut to 8 KiB. */
+  readonly reason?: string | undefined;
+  /**
+   * Makes the message a dead letter without its remaining attempts.
+   * @default false
+   */
+  readonly dead?: boolean | undefined;
+}
+
+/** Options of `Message.postpone`. */
+export interface PostponeOptions {
+  /**
+   * For the same time, but at most an hour, the message's partition delivers no other message of its tenant, or none at
+   * all, to this group. The worker releases those that it has not started. `Group.resume` ends the hold. Below feature
+   * level 7, the message is postponed without it.
+   * @default no hold
+   */
+  readonly hold?: 'tenant' | 'group' | undefined;
+}
+
+/** The worker, or the call of `receive`, that has got a message. */
+export interface Receiver {
+  readonly session: Session;
+  readonly queue: string;
+  readonly group: string | undefined;
+  readonly worker?: WorkerState;
+}
+
+/** Sends the ack of a worker's message that has sends. */
+type AckWithSends = (fields: object | undefined) => Promise<void>;
+
+const ACK_OPTIONS = new OptionReader<AckOptions>('ack', { result: 'exact' });
+const POSTPONE_OPTIONS = new OptionReader<PostponeOptions>('postpone', { hold: HOLD_SCOPES });
+const NACK_OPTIONS = new OptionReader<NackOptions>('nack', { delayMs: 'number', reason: 'value', dead: 'boolean' });
+
+/** The content of a message in a queue. */
+export class StoredMessage<Body = unknown> {
+  /** Stays the same through delays, retries, redrives and replays. */
+  readonly id: string;
+  /** The decoded body. Reading it throws `invalid_body` if the codec or the schema has refused it. */
+  declare readonly body: Body;
+  readonly key: string | undefined;
+  /** The headers whose values are valid UTF-8. `binaryHeaders` has the others. */
+  readonly headers: Readonly<Record<string, string>>;
+  readonly #json: MessageJson;
+
+  static {
+    allowOwnValues(StoredMessage.prototype, ['priority', 'tenant', 'binaryHeaders', 'parent', 'kind']);
+  }
+
+  /** @internal */
+  constructor(json: MessageJson, decoded: DecodedBody<Body>) {
+    this.id = json.id;
+    this.key = json.key;
+    this.headers = json.headers;
+    this.#json = json;
+    if (decoded.error === undefined) this.body = decoded.body;
+    else Object.defineProperty(this, 'body', { get: thrower(decoded.error) });
+  }
+
+  /** The kind of the message, which is its header `phxqueue-kind`. */
+  get kind(): string | undefined {
+    return this.#json.headers[KIND_HEADER];
+  }
+
+  /** From 0 to 9. A higher priority is delivered first. */
+  get priority(): number {
+    return this.#json.priority ?? DEFAULT_PRIORITY;
+  }
+
+  /** The customer that the message belongs to, if its sender named one. */
+  get tenant(): string | undefined {
+    return this.#json.tenant;
+  }
+
+  /** The body, byte for byte as it was sent. */
+  get bytes(): Buffer {
+    return bytesOf(this.#json);
+  }
+
+  /** The headers whose values are not valid UTF-8, such as most binary attributes of an SQS message. */
+  get binaryHeaders(): Readonly<Record<string, Buffer>> {
+    const encoded = Object.entries(this.#json.headers_base64 ?? {});
+    return Object.fromEntries(encoded.map(([name, value]) => [name, Buffer.from(value, 'base64')]));
+  }
+
+  /** When the queue stored the message. */
+  get sentAt(): Date {
+    return new Date(this.#json.sent_at);
+  }
+
+  /** Set if a workflow has spawned the message. */
+  get parent(): MessageParent | undefined {
+    return this.#json.parent;
+  }
+
+  /** Set if the message has moved here because this is another queue's `deadLetterQueue`. */
+  get origin(): MessageOrigin | undefined {
+    return this.#json.origin && toCamelCase(this.#json.origin);
+  }
+}
+shareClass(StoredMessage, 'StoredMessage');
+
+/** One delivery of a message. Its methods resolve once the server has stored the action, or reject with `lease_lost`. */
+export class Message<Body = unknown> extends StoredMessage<Body> {
+  /** The name of the queue that delivered the message. */
+  readonly queue: string;
+  /** The name of the group that this delivery is for. */
+  readonly group: string;
+  /** 1 for the first delivery. A new step resets the count, which only the next delivery and `lastAttempt` show. */
+  readonly attempt: number;
+  /** Whether the last two leases expired, so that the message may be one that crashes its worker. */
+  readonly isolate: boolean;
+  readonly #lease: Lease;
+  readonly #from: Receiver;
+  readonly #onFailure: ((error: unknown) => void) | undefined;
+  readonly #ackWithSends: AckWithSends | undefined;
+  #step: Step | undefined;
+
+  static {
+    allowOwnValues(Message.prototype, ['idempotencyKey', 'inboxId', 'lastAttempt', 'step', 'steps']);
+  }
+
+  /** @internal */
+  constructor(
+    lease: Lease,
+    from: Receiver,
+    decoded: DecodedBody<Body>,
+    onFailure?: (error: unknown) => void,
+    ackWithSends?: AckWithSends,
+  ) {
+    super(lease.json, decoded);
+    this.queue = from.queue;
+    this.group = from.group ?? 'default';
+    this.attempt = lease.json.attempt;
+    this.isolate = lease.json.isolate;
+    this.#lease = lease;
+    this.#from = from;
+    this.#onFailure = onFailure;
+    this.#ackWithSends = ackWithSends;
+  }
+
+  /** @internal */
+  static leaseOf<Body>(message: Message<Body>): Lease {
+    return foreignClass(Message, message)?.leaseOf(message) ?? message.#lease;
+  }
+
+  /** @internal */
+  static sessionOf<Body>(message: Message<Body>): Session {
+    return foreignClass(Message, message)?.sessionOf(message) ?? message.#from.session;
+  }
+
+  /**
+   * Whether a failure now makes the message a dead letter. Right after a step's recorded failure, it is as it was when
+   * that step failed. Servers before release 0.4.0 never say so.
+   */
+  get lastAttempt(): boolean {
+    const { json, execution } = this.#lease;
+    return execution?.last_attempt ?? json.last_attempt === true;
+  }
+
+  /** Identifies the message to the SQL function `phxqueue.claim`. Unlike `id`, it survives an outbox's second send. */
+  get inboxId(): string {
+    return inboxIdOf(this, this.#lease.json);
+  }
+
+  /**
+   * The key to give a provider, so that this group's work has its effect once. It stays the same through retries,
+   * redrives and replays, and changes with `continueAsNew`. In a queue with `stableKeys` it also stays the same when a
+   * restore or a replay sends the work again under a new `id`. Inside a step, use the step's key.
+   */
+  get idempotencyKey(): string {
+    const { id, work_id = id, steps } = this.#lease.json;
+    return messageKey(work_id, this.group, steps?.find(({ kind }) => kind === 'start')?.continuations ?? 0);
+  }
+
+  /** The steps that were recorded before this delivery, if there are any. */
+  get steps(): readonly RecordedStep[] | undefined {
+    const finished = this.#lease.json.steps?.flatMap(toRecordedStep);
+    return finished?.length ? finished : undefined;
+  }
+
+  /** The calls that make a handler a workflow: durable steps, waits and children. They need feature level 4. */
+  get step(): Step {
+    const [lease, { queue, group, id }, { session, worker }] = [this.#lease, this, this.#from];
+    const { work_id = id } = lease.json;
+    lease.execution ??= new Execution(
+      { session, queue, group, id, work_id, worker, onFailure: this.#onFailure },
+      lease,
+    );
+    this.#step ??= newStep(lease.execution);
+    return this.#step;
+  }
+
+  /**
+   * Fires when the handler should stop. The `code` of its `reason` says why: `abort_requested`, `lease_lost`,
+   * `handler_timeout` or `closed`. Outside a worker, it fires once a call such as `extend` has learnt the reason.
+   */
+  get signal(): AbortSignal {
+    return this.#lease.signal;
+  }
+
+  /**
+   * Reports that the message is handled. It rejects after any call of `nack` or `release`, even a failed one, and while
+   * an `inbox.claim` with work is running or has been rolled back. In a worker, it waits while the messages of
+   * `sendOnAck` have no room.
+   */
+  ack(options?: AckOptions): Promise<void> {
+    const problem = this.#lease.may_ack ? this.#lease.claims?.findProblem() : undefined;
+    if (problem !== undefined) return this.#watch(Promise.reject(problem.error));
+    const result = options === undefined ? undefined : ACK_OPTIONS.read(options).result;
+    const fields = result === undefined ? undefined : resultFields(result, (error) => this.#reportOmission(error));
+    const sending = this.#lease.sends === undefined ? undefined : this.#ackWithSends?.(fields);
+    return this.#watch(sending ?? this.#lease.settle('ack', fields));
+  }
+
+  /**
+   * Adds a message for a queue or kind of the same client to the ack. It is stored exactly once if the ack succeeds, and otherwise
+   * never. An ack may have 100 messages. An invalid message throws at once, unless an asynchronous schema refuses it,
+   * which fails the ack.
+   */
+  sendOnAck<Input, Output>(target: SendTarget<Input, Output>, body: Input, options: MessageOptions = {}): void {
+    const [lease, queue] = [this.#lease, queueOf(target)];
+    if (typeof queue?.prepareAckSend !== 'function') {
+      throw argumentError(`sendOnAck needs a queue, such as client.queue(name), not ${describeValue(queue)}`);
+    }
+    if (lease.settlement !== undefined || !lease.may_ack) {
+      throw new PhxQueueError('lease_lost', 'call sendOnAck before the message is acknowledged or given back');
+    }
+    if (lease.execution?.actions.current !== undefined) {
+      throw mistake('call sendOnAck outside of steps: a later run skips the step, and would lose the message');
+    }
+    if (lease.has_claim) {
+      // A retry could find the claim committed, skip this call, and acknowledge the message without its follow-up.
+      throw new NonRetryableError('sendOnAck cannot follow inbox.claim: call outbox.send in the same transaction');
+    }
+    if (lease.sends?.length === ACK_SENDS_MAX) throw argumentError(`an ack may send at most ${ACK_SENDS_MAX} messages`);
+    TransactionSends.add(lease, queue.prepareAckSend(this.#from.session, body, options));
+  }
+
+  /** Reports a failure. The message is retried, or becomes a dead letter after its last attempt. */
+  nack(options: NackOptions = {}): Promise<void> {
+    return this.#giveBack(this.#nack(options));
+  }
+
+  /**
+   * Moves the end of the lease to `leaseMs` from now. The default is the lease's first duration, which is also the
+   * minimum in a worker's handler.
+   */
+  extend(leaseMs?: number): Promise<void> {
+    return this.#watch(this.#extend(asNumber(leaseMs) as number | undefined));
+  }
+
+  /** Gives the message back without counting an attempt. */
+  release(): Promise<void> {
+    return this.#giveBack(this.#lease.settle('release'));
+  }
+
+  /** Like `release`, but the message and the later ones of its key wait for `delayMs`. */
+  postpone(delayMs: number, options?: PostponeOptions): Promise<void> {
+    return this.#giveBack(this.#postpone(asNumber(delayMs) as number, options));
+  }
+
+  /**
+   * Reports how far the handler has got, as a value of up to 1 KiB of JSON, and extends the lease. In a worker that
+   * still holds the message, an outage drops the report, and the call resolves.
+   */
+  progress(value: unknown): Promise<void> {
+    return this.#watch(this.#progress(value));
+  }
+
+  /**
+   * Writes a line to the client's logger, at the level `info`. If this attempt fails, the last 3 KiB of its lines are
+   * also kept with its error.
+   */
+  log(text: string): void {
+    const line = typeof text === 'string' ? text : describeValue(text);
+    const { queue, group, id, attempt } = this;
+    this.#from.session.logger.info({ queue, group, id, attempt, text: line }, 'handler log');
+    this.#lease.log_tail = appendToLog(this.#lease.log_tail, line);
+  }
+
+  /** A message from `receive` has no `onError`. */
+  #reportOmission(error: PhxQueueError): void {
+    if (this.#onFailure !== undefined) this.#onFailure(error);
+    else
+      this.#from.session.logger.warn({ queue: this.queue, id: this.id, error: error.message }, 'result is not stored');
+  }
+
+  async #postpone(delayMs: number, options: PostponeOptions | undefined): Promise<void> {
+    let hold: PostponeOptions['hold'];
+    try {
+      checkRange('delayMs', delayMs ?? Number.NaN, 0, DELAY_MS_MAX);
+      hold = readHold(options, this.#lease.json);
+    } catch (error) {
+      // The message is not handled, and a plain release would deliver it again at once, for ever.
+      this.#lease.noteFailure('nack', { reason: toReason(error) });
+      throw error;
+    }
+    return this.#lease.settle('release', { delay_ms: delayMs, hold: delayMs > 0 ? hold : undefined });
+  }
+
+  async #progress(value: unknown): Promise<void> {
+    return this.#lease.report(toProgress(value));
+  }
+
+  async #nack(options: NackOptions): Promise<void> {
+    const {
+      delayMs,
+      reason: given = options instanceof Error ? options : undefined,
+      dead,
+    } = NACK_OPTIONS.read(options);
+    const reason = given === undefined ? undefined : toReason(given);
+    try {
+      checkRange('delayMs', delayMs, 0, DELAY_MS_MAX);
+      if (dead !== undefined && typeof dead !== 'boolean') {
+        throw argumentError(`dead must be true or false, not ${describeValue(dead)}`);
+      }
+    } catch (error) {
+      // A worker still fails the attempt, with as much of the options as is valid.
+      const is_in_range = typeof delayMs === 'number' && delayMs >= 0 && delayMs <= DELAY_MS_MAX;
+      const delay_ms = is_in_range ? Math.ceil(delayMs) : undefined;
+      this.#lease.noteFailure('nack', { delay_ms, reason: reason ?? toReason(error), dead: dead === true });
+      throw error;
+    }
+    return this.#lease.settle('nack', { delay_ms: delayMs, reason, dead });
+  }
+
+  async #extend(leaseMs: number | undefined): Promise<void> {
+    checkRange('leaseMs', leaseMs, 1, LEASE_MS_MAX);
+    return this.#lease.extend(leaseMs);
+  }
+
+  #giveBack(call: Promise<void>): Promise<void> {
+    if (!this.#lease.may_ack) this.#lease.claims?.noteGivenBack();
+    return this.#watch(call);
+  }
+
+  /** A worker reports a failed call, which would end the process if its handler has not awaited the call. */
+  #watch(call: Promise<void>): Promise<void> {
+    if (this.#onFailure !== undefined) call.catch(this.#onFailure);
+    return call;
+  }
+}
+shareClass(Message, 'Message');
+
+/** The `inbox_id` of a delivery. An older node gives none, and neither does a record on the stream. */
+export function inboxIdOf<Body>(message: StoredMessage<Body>, { work_id, inbox_id, stable_id }: ReceivedJson): string {
+  return work_id === undefined ? plainInboxId(message, message.bytes, stable_id) : (inbox_id ?? work_id);
+}
+
+function readHold(options: PostponeOptions | undefined, { tenant }: MessageJson): PostponeOptions['hold'] {
+  const { hold } = POSTPONE_OPTIONS.read(options);
+  if (hold !== undefined && !HOLD_SCOPES.includes(hold)) {
+    throw argumentError(`hold must be 'tenant' or 'group', not ${describeValue(hold)}`);
+  }
+  if (hold === 'tenant' && !tenant) throw argumentError("hold 'tenant' needs a message with a tenant: use 'group'");
+  return hold;
+}
+
+/** Earlier releases lacked these getters, so a program may keep its own values under their names. */
+function allowOwnValues(prototype: object, names: readonly string[]): void {
+  for (const name of names) {
+    Object.defineProperty(prototype, name, {
+      set(this: object, value: unknown) {
+        Object.defineProperty(this, name, { value, writable: true, enumerable: true, configurable: true });
+      },
+    });
+  }
+}
+
+function thrower(error: Error): () => never {
+  return () => {
+    throw error;
+  };
+}

@@ -1,0 +1,294 @@
+/**
+ * The settings and counts of queues and groups. The settings are spelled out, because a mapped type would have no doc
+ * comments. The build fails if their names or types differ from those in `common/queue_api/queue_settings.ts`.
+ */
+import type { MessageKind } from './kind.js';
+import type { StoredMessage } from './message.js';
+import type { StatusDetails } from './status.js';
+
+/** The settings of a queue that a group may override. */
+export interface GroupSettings {
+  /**
+   * How long a worker may hold a message without extending its lease.
+   * @default 30000
+   */
+  readonly leaseMs: number;
+  /**
+   * The failed deliveries after which a message becomes a dead letter; 0 means unlimited.
+   * @default 5
+   */
+  readonly maxAttempts: number;
+  /**
+   * The wait before the first retry. It doubles with each further retry.
+   * @default 1000
+   */
+  readonly backoffMinMs: number;
+  /**
+   * The longest wait before a retry.
+   * @default 300000
+   */
+  readonly backoffMaxMs: number;
+  /**
+   * The most deliveries per second to each group.
+   * @default null (unlimited)
+   */
+  readonly ratePerS: number | null;
+  /**
+   * The most messages that each group has in flight, across all workers. It must be at least `partitions`.
+   * @default 0 (unlimited)
+   */
+  readonly concurrency?: number;
+  /**
+   * The most messages of one tenant that each group has in flight, across all workers.
+   * @default null (unlimited)
+   */
+  readonly tenantConcurrency?: number | null;
+  /**
+   * The most deliveries per second of one tenant's messages to each group.
+   * @default null (unlimited)
+   */
+  readonly tenantRatePerS?: number | null;
+  /**
+   * Whether a dead letter blocks the later messages of its key until it is redriven or dropped. It excludes
+   * `deadLetterQueue` and `retentionMs`, and needs feature level 6.
+   * @default false
+   */
+  readonly strictOrder?: boolean;
+}
+
+/** The settings of a queue that can be changed. */
+export interface QueueSettings extends GroupSettings {
+  /**
+   * How long the queue remembers a `dedupId`.
+   * @default 300000
+   */
+  readonly dedupWindowMs: number;
+  /**
+   * How long a message stays available for a replay, with its status and result. It counts from the end of its job.
+   * @default 86400000 (24 hours)
+   */
+  readonly historyMs: number;
+  /**
+   * A queue with this many unconsumed bytes refuses sends.
+   * @default null (unlimited)
+   */
+  readonly maxBytes: number | null;
+  /**
+   * The delay of a message that sets none.
+   * @default 0
+   */
+  readonly delayMs: number;
+  /**
+   * Unconsumed messages of this age expire.
+   * @default null (never)
+   */
+  readonly retentionMs: number | null;
+  /**
+   * The queue to which dead letters move.
+   * @default null (they stay in their group)
+   */
+  readonly deadLetterQueue: string | null;
+  /**
+   * Whether a handler's return value is stored, as JSON, as the result of its message.
+   * @default false
+   */
+  readonly keepResults?: boolean;
+  /**
+   * Whether later messages get idempotency keys that outlast redrives, replays and restores. It cannot be turned off.
+   * @default false
+   */
+  readonly stableKeys?: boolean;
+  /**
+   * Whether the queue refuses its deletion, that of its groups, and a purge without a filter.
+   * @default false
+   */
+  readonly protected?: boolean;
+  /** Labels that the server does not interpret. */
+  readonly tags: Readonly<Record<string, string>>;
+}
+
+/** The settings of a new queue. */
+export interface NewQueueSettings extends Partial<QueueSettings> {
+  /**
+   * The number of partitions, from 1 to 64. It cannot be changed later.
+   * @default 1
+   */
+  readonly partitions?: number;
+  /**
+   * The groups that the queue starts with.
+   * @default ['default']
+   */
+  readonly groups?: readonly string[];
+  /**
+   * The ids of the stores that get the queue's partitions. `phxqueue queue move` changes them later.
+   * @default all stores, by weight
+   */
+  readonly stores?: readonly number[];
+}
+
+/** The kinds that a group gets: 1 to 100 names or results of `Queue.kind`, with 4 KiB in all. */
+export type KindFilter = readonly (string | Pick<MessageKind, 'name'>)[];
+
+/** A group that `Client.createQueue` declares with a filter. It is added if it is missing, whatever `ifExists` says. */
+export interface FilteredGroup {
+  readonly name: string;
+  readonly kinds: KindFilter;
+}
+
+/** The settings of a new group. Those that it omits follow the queue's. */
+export interface NewGroupSettings extends Partial<GroupSettings> {
+  /**
+   * The group gets only the messages of these kinds, and skips the others. Null removes the filter. A change leaves the
+   * group's backlog as it is. It needs feature level 7.
+   * @default an existing group keeps its filter, and a new one gets all messages
+   */
+  readonly kinds?: KindFilter | null | undefined;
+  /**
+   * Whether the group starts at the oldest message that the queue still has, or after the newest.
+   * @default 'earliest'
+   */
+  readonly start?: 'earliest' | 'latest';
+  /**
+   * What to do if the group exists. `replace` removes the overrides that this call does not repeat, and `update` keeps
+   * them. `update` needs feature level 5.
+   * @default 'replace'
+   */
+  readonly ifExists?: 'replace' | 'update' | undefined;
+}
+
+/** The changes of `Group.update`. Null removes an override, so that the group follows its queue again. */
+export type GroupChanges = { readonly [Name in keyof GroupSettings]?: GroupSettings[Name] | null | undefined } & Pick<
+  NewGroupSettings,
+  'kinds'
+>;
+
+/** A group with the settings that are in effect. Its counts are missing while a partition does not answer. */
+export interface GroupInfo extends GroupSettings {
+  readonly name: string;
+  readonly paused: boolean;
+  /** True while the group pushes its messages to a URL. */
+  readonly pushes?: boolean;
+  /** Set if the group gets only the messages of these kinds. */
+  readonly kinds?: readonly string[];
+  /** Set while a partition holds the whole group: when the last such hold ends. */
+  readonly heldUntil?: Date;
+  /** Set while tenants have holds: their number, summed over the partitions. */
+  readonly heldTenants?: number;
+  /** Set by `Group.create`: the settings whose overrides the call has removed, by their names in the HTTP API. */
+  readonly removedOverrides?: readonly string[];
+  readonly ready?: number;
+  readonly inFlight?: number;
+  readonly delayed?: number;
+  readonly dead?: number;
+  /** The keys that a dead letter blocks because of `strictOrder`. Servers before release 0.6.0 omit it. */
+  readonly blockedKeys?: number;
+  /**
+   * An upper bound of the ready messages that do not wait for their key. It is capped by `concurrency`, and is 0 during
+   * a pause. Servers before release 0.6.0 omit it.
+   */
+  readonly deliverable?: number;
+  readonly oldestReadyAgeMs?: number;
+  readonly workers?: number;
+  readonly received?: number;
+  readonly acknowledged?: number;
+  /** The attempts that were rejected or whose leases expired. */
+  readonly failed?: number;
+  readonly deadLettered?: number;
+  readonly expired?: number;
+  readonly discarded?: number;
+}
+
+/** A queue with its groups. Its counts are missing while a partition does not answer. */
+export interface QueueInfo extends QueueSettings {
+  readonly name: string;
+  readonly partitions: number;
+  /** The store of each partition. */
+  readonly placement?: readonly number[];
+  readonly groups: readonly GroupInfo[];
+  readonly createdAt?: Date;
+  readonly updatedAt?: Date;
+  readonly sent?: number;
+  /** The messages that every group has skipped. Set if there are any, or if a group has `kinds`. */
+  readonly unmatched?: number;
+  /** The size of the history, and when its oldest message became ready. Older settled messages have no status. */
+  readonly historyBytes?: number;
+  readonly historySince?: Date;
+  /** Set while a limit keeps the history shorter than `historyMs`: `size`, `memory`, `heap`, `disk` or `state`. */
+  readonly historyCutBy?: string;
+  /** When the newest message that this limit has removed had ended. */
+  readonly historyCutAt?: Date;
+  readonly bytes?: number;
+  /** The messages of this queue's acks and schedules that have not reached their queues yet. */
+  readonly waitingSends?: number;
+  readonly oldestWaitingSendAgeMs?: number;
+}
+
+/** The messages of one tenant in one group. */
+export interface TenantInfo {
+  readonly name: string;
+  /** The messages that wait for a worker, for their key or for a limit. */
+  readonly ready: number;
+  readonly inFlight: number;
+  /** The messages that wait for a retry. */
+  readonly delayed: number;
+}
+
+/** Selects the messages of one tenant or key. A key alone selects among the messages without a tenant. */
+export type PurgeFilter =
+  | { readonly tenant: string; readonly key?: string }
+  | { readonly tenant?: string; readonly key: string };
+
+/** A message in a listing, with its state in one group. */
+export interface ListedMessage<Body = unknown> extends StoredMessage<Body>, StatusDetails {
+  readonly group: string;
+  readonly state: 'ready' | 'in_flight' | 'delayed' | 'dead';
+  readonly attempts: number;
+  /** The last error of a dead letter. */
+  readonly reason: string | undefined;
+}
+
+/** The options that all listings of messages and dead letters take. */
+export interface ListingOptions {
+  /**
+   * Selects the messages whose body, key or a header's value has this text of 1 to 256 bytes, ignoring the case of ASCII
+   * letters. The server scans the messages, so a large queue takes longer. It needs feature level 6.
+   */
+  readonly contains?: string | undefined;
+  /** Selects the messages of this kind. The server scans the messages, as for `contains`. It needs feature level 7. */
+  readonly kind?: string | undefined;
+  /** Stops the listing, which then rejects with `aborted`. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Options of `Queue.peek`. */
+export interface PeekOptions extends ListingOptions {
+  /** @default 'default' */
+  readonly group?: string | undefined;
+  /** @default 'ready', or 'delayed' with `waitingStep` */
+  readonly state?: 'ready' | 'in_flight' | 'delayed' | undefined;
+  /** Selects the workflows that wait at the step of this name. It needs feature level 5. */
+  readonly waitingStep?: string | undefined;
+  /** Selects the messages with this key. */
+  readonly key?: string | undefined;
+  /** Selects the messages of this tenant. Without it, `key` selects among the messages that have none. */
+  readonly tenant?: string | undefined;
+}
+
+/** Options of `Queue.deadLetters`. */
+export interface DeadLetterOptions extends ListingOptions {
+  /** @default all groups */
+  readonly group?: string | undefined;
+  /** Selects the dead letters with this key. */
+  readonly key?: string | undefined;
+  /** Selects the dead letters of this tenant. Without it, `key` selects among those that have none. */
+  readonly tenant?: string | undefined;
+  /** Selects the dead letters whose last error, without its stack, contains this text. */
+  readonly reason?: string | undefined;
+}
+
+/** Selects dead letters by id, by a text that their last error contains, or all of them. Without `group` it applies to every group. */
+export type DeadLetterSelection = { readonly group?: string; readonly reason?: string } & (
+  | { readonly ids: readonly string[] }
+  | { readonly all: true }
+  | { readonly reason: string }
+);

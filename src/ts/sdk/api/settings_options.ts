@@ -1,0 +1,48 @@
+/** Converts the settings that an application passes to the fields of the HTTP API. */
+
+import { asBoolean, asNumber, isRecord } from '../../common/options/option_values.js';
+import { OVERRIDABLE_SETTINGS, SETTINGS, type Setting } from '../../common/queue_api/queue_settings.js';
+import { describeValue } from '../../common/text/describe.js';
+import { argumentError } from '../base/errors.js';
+import { checkFinite, readRecord } from '../base/options.js';
+import { toCamelName, toSnakeCase } from '../formats/wire.js';
+import { MessageKind } from './kind.js';
+
+/** The body of a request that creates or changes a queue or a group. The server refuses the names that it does not know. */
+export function settingsRequest(settings: object, scope: 'queue' | 'group' | 'group update'): Record<string, unknown> {
+  const json: Record<string, unknown> = { ...toSnakeCase(settings) };
+  for (const setting of scope === 'queue' ? SETTINGS : OVERRIDABLE_SETTINGS) {
+    // A setting may also be inherited, such as the getter of a class.
+    const value: unknown = setting.name in json ? json[setting.name] : Reflect.get(settings, toCamelName(setting.name));
+    const has_null = setting.is_nullable === true || scope === 'group update';
+    json[setting.name] = value === null && has_null ? null : readSetting(setting, value);
+    // JSON turns NaN and Infinity into null. That is right only for Infinity as a limit that null turns off.
+    const is_unlimited = value === Number.POSITIVE_INFINITY && setting.is_nullable === true && scope !== 'group update';
+    if (!is_unlimited) checkFinite(toCamelName(setting.name), value);
+  }
+  if (scope !== 'queue') json['kinds'] = readKinds(Reflect.get(settings, 'kinds'));
+  // The groups of a `QueueInfo` are objects.
+  if (Array.isArray(json['groups']))
+    json['groups'] = json['groups'].map((each) => (isRecord(each) ? toSnakeCase(each) : each));
+  return json;
+}
+
+/** Returns the names in a group's filter, sorted and unique. The server checks their sizes. */
+export function readKinds(kinds: unknown): string[] | null | undefined {
+  if (kinds === undefined || kinds === null) return kinds;
+  if (typeof kinds !== 'object' || !(Symbol.iterator in kinds)) {
+    throw argumentError(`kinds must be a list, not ${describeValue(kinds)}`);
+  }
+  const names = Array.from(kinds as Iterable<unknown>, (kind) => {
+    const name: unknown = kind instanceof MessageKind ? kind.name : kind;
+    if (typeof name === 'string') return name;
+    throw argumentError(`each of the kinds must be a name or a result of queue.kind(), not ${describeValue(kind)}`);
+  });
+  return [...new Set(names)].sort();
+}
+
+function readSetting({ kind }: Setting, value: unknown): unknown {
+  if (kind === 'tags') return readRecord('tags', value);
+  if (kind === 'boolean') return asBoolean(value);
+  return kind === 'queue' ? (value ?? undefined) : asNumber(value);
+}

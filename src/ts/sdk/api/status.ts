@@ -1,0 +1,408 @@
+/** What has happened to a message: its status in each group, and the wait for its result. */
+
+import { NameCheck } from '../../common/options/option_check.js';
+import { OUTBOX_ID } from '../../common/queue_api/message_fields.js';
+import { describeValue } from '../../common/text/describe.js';
+import { withoutStack } from '../../common/text/error_text.js';
+import { now, startTimeLimit } from '../base/clock.js';
+import { abortError, argumentError, asPhxQueueError, PhxQueueError } from '../base/errors.js';
+import { OptionReader, readTimeoutOrDefault } from '../base/options.js';
+import { onAbort, pause } from '../base/waiting.js';
+import {
+  type MessageJson,
+  type Outcome,
+  pathOf,
+  type StatusJson,
+  type StepJson,
+  toCamelCase,
+} from '../formats/wire.js';
+import { MESSAGE_NAMES, tenantOf } from '../sending/outgoing.js';
+import type { Session } from '../session/session.js';
+import type { StoredMessage } from './message.js';
+import { awaitMessageId } from './outbox_ids.js';
+import type { PeekOptions } from './settings.js';
+
+/** The default of `ResultOptions.timeoutMs`. */
+const RESULT_TIMEOUT_MS = 30_000;
+/** The least time between two long polls, in case a server or proxy ends them at once. */
+export const POLL_MS_MIN = 50;
+
+/** A failed attempt. */
+export interface FailedAttempt {
+  readonly attempt: number;
+  readonly at: Date;
+  /** The error, with its causes and its stack. */
+  readonly reason: string;
+}
+
+/** A finished step of a workflow. */
+export interface RecordedStep {
+  readonly name: string;
+  /** `signal` stands for `waitFor`, `any_signal` for `waitForAny`, and `failure` for a recorded failure of any call. */
+  readonly kind: 'run' | 'sleep' | 'signal' | 'spawn' | 'join' | 'any_signal' | 'invoke' | 'failure';
+  /** What the step has resolved to. */
+  readonly value?: unknown;
+  readonly at: Date;
+}
+
+/** A step with its own `retry` that has failed, and is not finished. */
+export interface RetryingStep {
+  readonly name: string;
+  /** The attempts that have failed. */
+  readonly attempts: number;
+  /** The end of its backoff. */
+  readonly dueAt: Date;
+  /** Its last error. */
+  readonly error: { readonly name: string; readonly message: string; readonly code?: string | number };
+}
+
+/** The workflow that has spawned a message. */
+export type MessageParent = Readonly<{ queue: string; group: string; id: string }>;
+
+/** The progress of a workflow's children. */
+export interface ChildCounts {
+  readonly total: number;
+  readonly acknowledged: number;
+  /** The children with any other outcome. */
+  readonly failed: number;
+}
+
+/** The parts of a status that a message has only if they apply. */
+export interface StatusDetails {
+  /** Set once the group is done with the message. */
+  readonly outcome?: Outcome;
+  /** Set after `abort`, while a handler holds the message or cleans up, and if its workflow then fails for good. */
+  readonly abortRequested?: boolean;
+  /** With the outcome `replaced`: the id of the last message of its series. */
+  readonly replacedBy?: string;
+  /** When the last attempt began, if the queue has `keepResults`. */
+  readonly startedAt?: Date;
+  /** When the last attempt or an abort ended the message, if the queue has `keepResults`. */
+  readonly finishedAt?: Date;
+  /** Why no worker has the message yet. */
+  readonly waitingFor?:
+    | 'delay'
+    | 'retry'
+    | 'key'
+    | 'dead_letter'
+    | 'tenant'
+    | 'rate'
+    | 'pause'
+    | 'concurrency'
+    | 'worker'
+    | 'sleep'
+    | 'signal'
+    | 'children'
+    | 'hold';
+  /** With `waitingFor: 'dead_letter'`: the id of the dead letter that blocks the message's key. */
+  readonly blockedBy?: string;
+  /** Set for a dead letter that blocks the later messages of its key, because of `strictOrder`. */
+  readonly blocksKey?: boolean;
+  /** The name of the step that a workflow has been running for a second or more. A failover loses it for a while. */
+  readonly runningStep?: string;
+  /** The name of the step at which a workflow waits. */
+  readonly waitingStep?: string;
+  /** The name of the step with whose error the last attempt has ended. */
+  readonly failedStep?: string;
+  /** The names of the signals for which a `waitForAny` waits. Listings lack them. */
+  readonly awaitedSignals?: readonly string[];
+  /** The steps that are between their own attempts. Listings lack them. */
+  readonly retries?: readonly RetryingStep[];
+  /** How often a workflow has continued as new, or was redriven from a step. Listings lack it. */
+  readonly generation?: number;
+  /** The value with which a workflow has last continued as new. Listings lack it. */
+  readonly carried?: unknown;
+  /** A workflow's finished steps, oldest first. Listings lack them. */
+  readonly steps?: readonly RecordedStep[];
+  /** Set if the reply had no space for the steps. */
+  readonly stepsOmitted?: boolean;
+  /** The signals that no wait has read yet. No wait will read a `late` one. Listings lack them. */
+  readonly signals?: readonly { readonly name: string; readonly at: Date; readonly late?: boolean }[];
+  /** The number of signals that the group lacks, because it had too many unread ones. Listings lack it. */
+  readonly missedSignals?: number;
+  readonly children?: ChildCounts;
+  /** The number of children that the workflow waits for, and that are dead letters. Redrive or drop them. */
+  readonly deadChildren?: number;
+  /** The number of children that a redrive has replaced, and that must end before the workflow runs. */
+  readonly replacedChildren?: number;
+  /** The end of the delay, the backoff, the lease, the hold or a workflow's wait. */
+  readonly dueAt?: Date;
+  /** The last five failed attempts, oldest first. */
+  readonly errors?: readonly FailedAttempt[];
+  /** Set if the server had no space for some errors. */
+  readonly errorsOmitted?: boolean;
+  /** The name of the worker that holds the lease. A failover loses it. */
+  readonly worker?: string;
+  /** The last value that a handler has passed to `message.progress`, until the ack. A failover loses it. */
+  readonly progress?: unknown;
+}
+
+/** The status of a message in one group. */
+export interface GroupStatus<Result = unknown> extends StatusDetails {
+  readonly group: string;
+  readonly state: 'ready' | 'in_flight' | 'delayed' | 'dead' | 'settled';
+  readonly attempts: number;
+  /** Set if a workflow has spawned the message. */
+  readonly parent?: MessageParent | undefined;
+  /** The last error of a dead letter, without its stack, or the reason of an abort. */
+  readonly reason?: string;
+  /** The handler's return value. A result that is not JSON, from a worker without this SDK, is a string or a Buffer. */
+  readonly result?: Result;
+  /** Why the handler's return value was not stored. */
+  readonly resultOmitted?: 'too_large' | 'not_encodable' | 'no_space';
+}
+
+/** A message with its status in each group that the API key may read. */
+export interface MessageStatus<Body = unknown, Result = unknown> extends StoredMessage<Body> {
+  readonly groups: readonly GroupStatus<Result>[];
+}
+
+/** A message with its status after an abort. */
+export interface AbortResult<Body = unknown, Result = unknown> extends MessageStatus<Body, Result> {
+  /**
+   * False if the message had already finished, or has moved to the `deadLetterQueue`. Servers before release 0.7.0 do not
+   * report it.
+   */
+  readonly abortApplied?: boolean | undefined;
+}
+
+/** A message that a group has finished with, and its status in that group. */
+export interface FinishedMessage<Body = unknown, Result = unknown> extends StoredMessage<Body>, GroupStatus<Result> {
+  readonly parent: MessageParent | undefined;
+  readonly outcome: Outcome;
+}
+
+/** The options with which `Queue.peek` lists finished messages: the state `settled`, or one `outcome`. */
+export type FinishedOptions = Omit<PeekOptions, 'state'> & {
+  /**
+   * The order in which the group finished the messages. `desc` lists the newest first.
+   * @default 'asc'
+   */
+  readonly order?: 'asc' | 'desc' | undefined;
+} & ({ readonly state: 'settled'; readonly outcome?: Outcome | undefined } | { readonly outcome: Outcome });
+
+/** Options of `Queue.abort`. */
+export interface AbortOptions {
+  /** @default all groups */
+  readonly group?: string | undefined;
+  /** A text of up to 1 KiB, which the message's status keeps. */
+  readonly reason?: string | undefined;
+  /**
+   * Ends a waiting workflow at once, even if its worker has `onAbort: 'throw'` or its clean-up has begun.
+   * @default false
+   */
+  readonly force?: boolean | undefined;
+}
+
+/**
+ * Names a message by the options with which it was sent. This works within the queue's `dedupWindowMs`. With
+ * `keepResults`, or the `dedupMode` `pending` or `replace`, it works for as long as the queue has the message.
+ */
+export interface DedupSelector {
+  readonly dedupId: string;
+  readonly key?: string | undefined;
+  readonly tenant?: string | undefined;
+}
+
+/** Options of `Queue.result`. */
+export interface ResultOptions {
+  /** @default 'default' */
+  readonly group?: string | undefined;
+  /**
+   * How long to wait; 0 means no limit.
+   * @default 30000
+   */
+  readonly timeoutMs?: number | undefined;
+  /** Stops the wait. The message stays in its queue. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** The new time of `Queue.reschedule`. Without `group`, the retries of all groups move. */
+export type RescheduleOptions = {
+  readonly group?: string | undefined;
+  /** Moves only a workflow's wait at this step. If it has left that step, the call rejects with `conflict`. */
+  readonly waitingStep?: string | undefined;
+} & ({ readonly delayMs: number } | { readonly deliverAt: Date | number });
+
+/** The reply with a message and its status. */
+export interface FoundJson extends MessageJson {
+  readonly groups: readonly StatusJson[];
+}
+
+const RESULT_OPTIONS = new OptionReader<ResultOptions>('result', {
+  group: 'value',
+  timeoutMs: 'number',
+  signal: 'signal',
+});
+const SELECTOR_CHECK = new NameCheck('message selector', MESSAGE_NAMES);
+/** Checks the selector of a call that applies `groupOfSelector`. */
+export const GROUP_SELECTOR_CHECK = new NameCheck('message selector', { group: true, ...MESSAGE_NAMES });
+
+/** Returns the path and the query that name a message. */
+export function locateMessage(
+  queue: string,
+  which: string | DedupSelector,
+  names = SELECTOR_CHECK,
+): [string, Record<string, string | undefined>] {
+  if (typeof which === 'string') return [pathOf(queue, 'messages', which), {}];
+  if (typeof which?.dedupId !== 'string') {
+    throw argumentError(`name the message by its id or by { dedupId }, not by ${describeValue(which)}`);
+  }
+  names.check(which);
+  const [dedup_id, key, tenant] = [which.dedupId, which.key ?? undefined, tenantOf(which)];
+  return [pathOf(queue, 'messages', 'by-dedup-id'), { dedup_id, key, tenant }];
+}
+
+/** Returns the `group` in an argument whose type has none. JavaScript callers put it there by mistake. */
+export function groupIn(argument: unknown): unknown {
+  return Object(argument).group || undefined;
+}
+
+/** Returns the `group` in a selector, if the message has such a group. Otherwise it is a value of the program's own. */
+export function groupOfSelector(selector: string | DedupSelector, { groups }: FoundJson): string | undefined {
+  return groups.find(({ group }) => group === groupIn(selector))?.group;
+}
+
+/** Converts a status. */
+export function toGroupStatus<Result>(json: StatusJson): GroupStatus<Result> {
+  const { group, state, attempts, reason, outcome, waiting_for, due_at, errors, worker, progress, parent } = json;
+  const { errors_omitted, abort_requested, replaced_by, started_at, finished_at, blocked_by, blocks_key } = json;
+  return {
+    group,
+    state,
+    attempts,
+    ...(reason !== undefined && { reason }),
+    ...(outcome !== undefined && { outcome }),
+    ...(abort_requested === true && { abortRequested: true }),
+    ...(replaced_by !== undefined && { replacedBy: replaced_by }),
+    ...(started_at !== undefined && { startedAt: new Date(started_at) }),
+    ...(finished_at !== undefined && { finishedAt: new Date(finished_at) }),
+    ...(waiting_for !== undefined && { waitingFor: waiting_for }),
+    ...(blocked_by !== undefined && { blockedBy: blocked_by }),
+    ...(blocks_key === true && { blocksKey: true }),
+    ...(due_at !== undefined && { dueAt: new Date(due_at) }),
+    ...(errors !== undefined && { errors: errors.map((error) => ({ ...error, at: new Date(error.at) })) }),
+    ...(errors_omitted === true && { errorsOmitted: true }),
+    ...(worker !== undefined && { worker }),
+    ...(progress !== undefined && { progress: parseOrKeep(progress) }),
+    ...(parent !== undefined && { parent }),
+    ...toWorkflowDetails(json),
+    ...toResult<Result>(json),
+  };
+}
+
+function toWorkflowDetails(json: StatusJson): StatusDetails {
+  const { running_step, waiting_step, failed_step, awaited_signals, retries, generation, carried } = json;
+  const { steps, steps_omitted, signals, missed_signals, children, dead_children, replaced_children } = json;
+  return {
+    ...(running_step !== undefined && { runningStep: running_step }),
+    ...(waiting_step !== undefined && { waitingStep: waiting_step }),
+    ...(failed_step !== undefined && { failedStep: failed_step }),
+    ...(awaited_signals !== undefined && { awaitedSignals: awaited_signals }),
+    ...(retries !== undefined && {
+      retries: retries.map(({ due_at, error, ...rest }) => ({
+        ...rest,
+        dueAt: new Date(due_at),
+        error: JSON.parse(error),
+      })),
+    }),
+    ...(generation !== undefined && { generation }),
+    ...(carried !== undefined && { carried: parseOrKeep(carried) }),
+    ...(steps !== undefined && { steps: steps.flatMap(toRecordedStep) }),
+    ...(steps_omitted === true && { stepsOmitted: true }),
+    ...(signals !== undefined && { signals: signals.map((signal) => ({ ...signal, at: new Date(signal.at) })) }),
+    ...(missed_signals !== undefined && { missedSignals: missed_signals }),
+    ...(children !== undefined && { children }),
+    ...(dead_children !== undefined && { deadChildren: dead_children }),
+    ...(replaced_children !== undefined && { replacedChildren: replaced_children }),
+  };
+}
+
+/** Converts an entry of a journal, unless it is no finished step. */
+export function toRecordedStep({ name, kind, value: text, at }: StepJson): RecordedStep[] {
+  if (kind === 'start' || kind === 'retry' || kind === 'open_invoke') return [];
+  if (text === undefined) return [{ name, kind, at: new Date(at) }];
+  return [{ name, kind, value: kind === 'join' ? toCamelCase(JSON.parse(text)) : parseOrKeep(text), at: new Date(at) }];
+}
+
+/** Converts the result in a status, or in the outcome of a child. */
+export function toResult<Result>(
+  json: Pick<StatusJson, 'result' | 'result_base64' | 'result_omitted'>,
+): Pick<GroupStatus<Result>, 'result' | 'resultOmitted'> {
+  const { result, result_base64, result_omitted } = json;
+  return {
+    ...(result !== undefined && { result: parseOrKeep(result) as Result }),
+    ...(result_base64 !== undefined && { result: Buffer.from(result_base64, 'base64') as Result }),
+    ...(result_omitted !== undefined && { resultOmitted: result_omitted }),
+  };
+}
+
+/** See `Queue.result`. */
+export async function awaitResult<Result>(
+  session: Session,
+  queue: string,
+  which: string | DedupSelector,
+  options: ResultOptions,
+): Promise<Result> {
+  const { group: given, timeoutMs, signal } = RESULT_OPTIONS.read(options);
+  let group = given ?? 'default';
+  const timeout_ms = readTimeoutOrDefault('timeoutMs', timeoutMs, RESULT_TIMEOUT_MS);
+  let [path, query] = locateMessage(queue, which, GROUP_SELECTOR_CHECK);
+  if (signal?.aborted) throw abortError(signal);
+  const poll = new AbortController();
+  const cancelLimit = startTimeLimit(() => poll.abort(), timeout_ms);
+  const forgetSignal = signal && onAbort(signal, () => poll.abort());
+  const until_ms = now() + timeout_ms;
+  try {
+    if (typeof which === 'string' && OUTBOX_ID.test(which))
+      [path, query] = locateMessage(queue, await awaitMessageId(session, which, poll.signal));
+    if (given === undefined && groupIn(which)) {
+      group = groupOfSelector(which, await session.poll(queue, path, { query }, poll)) ?? group;
+    }
+    for (;;) {
+      const earliest_next_ms = now() + POLL_MS_MIN;
+      const request = { query: { group, ...query }, timeoutMs: timeout_ms };
+      const { id, groups } = await session.longPoll<FoundJson>(queue, path, request, poll, until_ms);
+      const status = groups?.find((each) => each.group === group);
+      if (status === undefined) throw new PhxQueueError('bad_reply', `the reply lacks the status of group "${group}"`);
+      if (status.outcome !== undefined && status.replaced_by === undefined) return resultOf(toGroupStatus(status));
+      // The deduplication window may end before the handler does.
+      [path, query] = locateMessage(queue, status.replaced_by ?? id);
+      await pause(earliest_next_ms - now(), poll.signal);
+    }
+  } catch (caught) {
+    const error = asPhxQueueError(caught);
+    if (signal?.aborted) throw abortError(signal);
+    const problem = `group "${group}" has not finished the message within ${timeout_ms} ms: it stays in the queue`;
+    if (error.code === 'aborted') throw new PhxQueueError('timeout', problem, { retryable: true });
+    if (error.code !== 'queue_not_found') throw error;
+    throw new PhxQueueError('message_not_found', error.message, { status: error.status, cause: error });
+  } finally {
+    cancelLimit();
+    forgetSignal?.();
+  }
+}
+
+function resultOf<Result>({ group, outcome, reason, errors, result, resultOmitted }: GroupStatus<Result>): Result {
+  if (outcome === 'acknowledged' && resultOmitted === undefined) return result as Result;
+  if (outcome === 'acknowledged' || outcome === 'unknown') {
+    const problem =
+      resultOmitted === undefined ? 'its outcome is no longer known' : `its result was not stored (${resultOmitted})`;
+    throw new PhxQueueError('result_omitted', `group "${group}" has settled the message, but ${problem}`);
+  }
+  const problem =
+    outcome === 'dead_lettered'
+      ? `has failed: ${reason ?? withoutStack(errors?.at(-1)?.reason ?? '')}`
+      : outcome === 'aborted'
+        ? `was aborted${reason ? `: ${reason}` : ''}`
+        : `was not handled (${outcome})`;
+  throw new PhxQueueError('message_failed', `in group "${group}", the message ${problem}`);
+}
+
+function parseOrKeep(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return text;
+  }
+}

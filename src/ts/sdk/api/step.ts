@@ -1,0 +1,189 @@
+/**
+ * This folder holds workflows: handlers that record their progress in their message's journal. This file has the public
+ * types of `message.step`, `step_calls.ts` implements its methods, and `execution.ts` decides when they run.
+ * docs/internals/workflows.md has the states and events.
+ */
+
+import type { ChildMessage, JoinResult } from './children.js';
+import type { SendTarget } from './kind.js';
+
+/** The type of a value after a round trip through JSON, in which a Date becomes a string. */
+export type AsJson<Value> = unknown extends Value
+  ? Value
+  : Value extends { toJSON(): infer Json }
+    ? Json
+    : Value extends PlainJson
+      ? Value
+      : { [Name in keyof Value]: AsJson<Value[Name]> };
+
+/** Mapping these types would break a branded string, and never end for a recursive type. */
+type PlainJson =
+  | string
+  | number
+  | boolean
+  | null
+  | undefined
+  | readonly PlainJson[]
+  | { readonly [name: string]: PlainJson };
+
+/** The argument of the function of `Step.run`. */
+export interface StepContext {
+  /**
+   * The same in every attempt of this step, message and group. Pass it to a service that must act only once. It changes
+   * with `continueAsNew`, and if a redrive removes the step's value. A replay uses the latest one.
+   */
+  readonly idempotencyKey: string;
+  /** Counts the attempts of this step from 1. Without `retry`, they are those of the message since its last new step. */
+  readonly attempt: number;
+  /**
+   * Fires like `message.signal`, and with the code `step_timeout` after the step's `timeoutMs`. With `abortable: false`,
+   * an abort does not fire it.
+   */
+  readonly signal: AbortSignal;
+}
+
+/** The retries of one step. The message is suspended during a backoff, and uses none of its own attempts. */
+export interface StepRetry {
+  /**
+   * From 1 to 1,000.
+   * @default 5
+   */
+  readonly maxAttempts?: number | undefined;
+  /**
+   * The wait before the first retry. It doubles with each further one, and gets up to 50 % added at random.
+   * @default 1000
+   */
+  readonly backoffMinMs?: number | undefined;
+  /**
+   * The longest wait before a retry.
+   * @default 300000, or `backoffMinMs` if that is longer
+   */
+  readonly backoffMaxMs?: number | undefined;
+}
+
+/** Options of `Step.run`. */
+export interface RunOptions {
+  /**
+   * Retries this step alone, so that the handler sees only its final failure, as a `StepFailedError`. It needs feature
+   * level 5, and is refused inside another step, `inbox.once` and `workBatch`.
+   * @default an error reaches the handler
+   */
+  readonly retry?: StepRetry | undefined;
+  /**
+   * Fails an attempt with `step_timeout` after this long, fires its signal and discards a later value; 0 means no limit.
+   * @default no limit besides the worker's `timeoutMs`
+   */
+  readonly timeoutMs?: number | undefined;
+  /**
+   * Set this to false for a step that must happen, such as a refund, in a worker with `onAbort: 'throw'`. An abort then
+   * neither fails the step, nor fires its signal, nor ends its backoff. It stays pending for the next other call.
+   * @default true
+   */
+  readonly abortable?: boolean | undefined;
+}
+
+/** Options of `Step.waitFor` and `Step.waitForAny`. */
+export interface WaitOptions {
+  /**
+   * How long to wait, up to 366 days from the first time that the handler reaches the wait. 0 or less does not wait.
+   * `Infinity` means no limit.
+   * @default no limit
+   */
+  readonly timeoutMs?: number | undefined;
+}
+
+/** Options of `Step.join`. */
+export interface JoinOptions extends WaitOptions {
+  /**
+   * The name of the spawn whose children count. It needs feature level 5.
+   * @default all children so far
+   */
+  readonly spawn?: string | undefined;
+}
+
+/** Options of `Step.spawn`. */
+export interface SpawnOptions {
+  /**
+   * The group of the children's queue whose outcomes count, and which an abort of the parent reaches.
+   * @default 'default'
+   */
+  readonly group?: string | undefined;
+  /**
+   * With `'wait'`, a child that is a dead letter counts as unfinished until it is redriven and ends, or is dropped. That
+   * needs feature level 7.
+   * @default 'fail'
+   */
+  readonly onDeadChild?: 'fail' | 'wait' | undefined;
+}
+
+/** Options of `Step.invoke`: those of the child's message, its group, and the limit of the wait for it. */
+export interface InvokeOptions extends Omit<ChildMessage, 'body'>, SpawnOptions, WaitOptions {}
+
+/** The signal that has ended a `Step.waitForAny`. */
+export interface ReceivedSignal<Value = unknown> {
+  readonly name: string;
+  readonly value: Value;
+}
+
+/**
+ * The durable steps of a message. Each has a name of 1 to 256 bytes, which one run of a handler may use only once.
+ *
+ * A wait, a step's backoff and a graceful stop may end the run. In a worker, the promise then never settles, and the
+ * handler later runs again from its start. For a message from `receive`, the promise rejects with the code `suspended`.
+ */
+export interface Step {
+  /**
+   * Calls `action` and records its value, of up to 1 MiB as JSON. Later runs get that value without the call. A crash,
+   * a lost lease or a timeout before the record repeats the action. A final failure is recorded if the handler continues.
+   */
+  run<Value>(
+    name: string,
+    action: (context: StepContext) => Value,
+    options?: RunOptions,
+  ): Promise<AsJson<Awaited<Value>>>;
+  /** Waits for up to 366 days. A negative duration counts as 0. `Queue.reschedule` moves the end. */
+  sleep(name: string, durationMs: number): Promise<void>;
+  /** Waits until a time, given as a date or in milliseconds since 1970. It needs feature level 5. */
+  sleepUntil(name: string, date: Date | number): Promise<void>;
+  /** Resolves to the value of the `Queue.signal` with this name, which may come first, or to undefined after a timeout. */
+  waitFor<Value = unknown>(name: string, options?: WaitOptions): Promise<Value | undefined>;
+  /**
+   * Resolves to the oldest unread signal with one of up to 100 names, or to undefined after a timeout. A signal that
+   * comes too late stays for the next wait. It needs feature level 5.
+   */
+  waitForAny<Value = unknown>(
+    name: string,
+    signalNames: readonly string[],
+    options?: WaitOptions,
+  ): Promise<ReceivedSignal<Value> | undefined>;
+  /**
+   * Stores each message once, as a child in a queue or kind of the same client, and resolves to their number. They must come in
+   * the same order in every attempt, because a later attempt continues after the stored ones.
+   */
+  spawn<Input, Body>(
+    name: string,
+    queue: SendTarget<Input, Body>,
+    messages: Iterable<ChildMessage<NoInfer<Input>>> | AsyncIterable<ChildMessage<NoInfer<Input>>>,
+    options?: SpawnOptions,
+  ): Promise<number>;
+  /** Waits until all children so far, or those of one spawn, have an outcome. A failed child does not make it reject. */
+  join<Result = unknown>(name: string, options?: JoinOptions): Promise<JoinResult<Result>>;
+  /**
+   * Spawns one child, waits for it and resolves to its result. Otherwise it rejects with a `StepFailedError` whose `code`
+   * is the child's outcome, `timed_out`, `result_omitted`, or the reason for which the server has refused the child, such
+   * as `queue_not_found`. It needs feature level 5.
+   */
+  invoke<Input, Body, Result>(
+    name: string,
+    queue: SendTarget<Input, Body, Result>,
+    body: NoInfer<Input>,
+    options?: InvokeOptions,
+  ): Promise<Result>;
+  /**
+   * Ends this run as a return would, and then starts the handler again with an empty journal. The message keeps its id
+   * and its unread signals, and those of `sendOnAck` are sent. It needs feature level 5.
+   */
+  continueAsNew(value?: unknown): Promise<never>;
+  /** The value of the latest `continueAsNew`, of up to 1 MiB as JSON. It is undefined before the first. */
+  readonly carried: ReturnType<typeof JSON.parse>;
+}

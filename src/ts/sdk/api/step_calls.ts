@@ -1,0 +1,120 @@
+/** The methods of `message.step`. Each checks its arguments only if its step is not recorded yet. */
+
+import { asNumber } from '../../common/options/option_values.js';
+import { describeValue } from '../../common/text/describe.js';
+import { argumentError } from '../base/errors.js';
+import { AWAITED_SIGNALS_MAX, checkRange, DELAY_MS_MAX } from '../base/limits.js';
+import { OptionReader } from '../base/options.js';
+import { formatInstant } from '../formats/wire.js';
+import { copyOptions } from '../sending/outgoing.js';
+import type { Call } from '../workflows/call.js';
+import { checkingArguments, isRefusal, toStepFailure } from '../workflows/errors.js';
+import type { Execution } from '../workflows/execution.js';
+import type { EntryJson } from '../workflows/journal.js';
+import { runStep } from '../workflows/run_step.js';
+import { checkName, decodeValue, encodeValue } from '../workflows/values.js';
+import type { WaitFields } from '../workflows/waits.js';
+import { spawnChildren, toInvokeResult, toJoinResult, toSpawnFields } from './children.js';
+import type { InvokeOptions, JoinOptions, SpawnOptions, Step, WaitOptions } from './step.js';
+
+const SPAWN_OPTIONS = new OptionReader<SpawnOptions>('spawn', { group: 'value', onDeadChild: 'value' }, 'refuse');
+const WAIT_OPTIONS = new OptionReader<WaitOptions>('wait', { timeoutMs: 'number' }, 'refuse');
+const JOIN_OPTIONS = new OptionReader<JoinOptions>('wait', { timeoutMs: 'number', spawn: 'value' }, 'refuse');
+// biome-ignore format: the short entries share lines.
+const INVOKE_OPTIONS = new OptionReader<InvokeOptions>('invoke', {
+  group: 'value', timeoutMs: 'number', key: 'value', headers: 'value', delayMs: 'value', deliverAt: 'value',
+  retry: 'value', priority: 'value', tenant: 'value', onDeadChild: 'value',
+}, 'refuse');
+
+/** Returns the `step` of one delivery. */
+export function newStep(execution: Execution): Step {
+  const wait = (getFields: () => WaitFields) => (call: Call) => execution.wait(call, checkingArguments(getFields));
+  return {
+    run: (name, action, options) =>
+      execution.start(name, 'run', (call) => runStep(execution, call, action, options), decodeValue<never>),
+    sleep(name, durationMs) {
+      const duration_ms = asNumber(durationMs ?? Number.NaN) as number;
+      const sleep = wait(() => ({ for: 'time', timeout_ms: toDuration('durationMs', duration_ms) }));
+      return execution.start(name, 'sleep', sleep, decodeValue<undefined>);
+    },
+    sleepUntil(name, date) {
+      const sleep = wait(() => ({ for: 'time', until: formatInstant('date', date) }));
+      return execution.start(name, 'sleep', sleep, decodeValue<undefined>);
+    },
+    waitFor(name, options) {
+      const receive = wait(() => ({ for: 'signal', timeout_ms: timeoutOf(WAIT_OPTIONS.read(options)) }));
+      return execution.start(name, 'signal', receive, decodeValue<never>);
+    },
+    waitForAny(name, signalNames, options) {
+      const receive = wait(() => ({
+        for: 'any_signal',
+        signals: toSignals(signalNames),
+        timeout_ms: timeoutOf(WAIT_OPTIONS.read(options)),
+      }));
+      return execution.start(name, 'any_signal', receive, decodeValue<never>);
+    },
+    spawn(name, queue, messages, options) {
+      const spawn = async (call: Call): Promise<EntryJson> => {
+        const fields = toSpawnFields(checkingArguments(() => SPAWN_OPTIONS.read(options)));
+        const { count = 0, index } = await spawnChildren(execution, call, queue, messages, fields);
+        return { name, kind: 'spawn', value: String(count), index };
+      };
+      return execution.start(name, 'spawn', spawn, Number);
+    },
+    join(name, options) {
+      const join = wait(() => {
+        const read = JOIN_OPTIONS.read(options);
+        if (read.spawn !== undefined) checkName('step', read.spawn);
+        return { for: 'children', spawn: read.spawn, timeout_ms: timeoutOf(read) };
+      });
+      const spawn = options?.spawn ?? undefined;
+      return execution.start(name, 'join', join, (text) => toJoinResult(execution, text, spawn));
+    },
+    invoke(name, queue, body, options) {
+      const invoke = async (call: Call): Promise<EntryJson> => {
+        if (execution.journal.hasInvoked(name)) return execution.awaitChild(call);
+        const read = checkingArguments(() => INVOKE_OPTIONS.read(options));
+        const fields = {
+          ...toSpawnFields(read),
+          invoke: true,
+          timeout_ms: checkingArguments(() => timeoutOf(read)),
+        } as const;
+        const child = { body, ...checkingArguments(() => copyOptions(read)) };
+        await spawnChildren(execution, call, queue, [child], fields).catch((error: unknown) => {
+          throw isRefusal(error) ? toStepFailure(name, error) : error;
+        });
+        return execution.awaitChild(call);
+      };
+      return execution.start(name, 'invoke', invoke, (text) => toInvokeResult<never>(name, text));
+    },
+    continueAsNew(value) {
+      const restart = (call: Call) =>
+        execution.continueAsNew(
+          call,
+          checkingArguments(() => encodeValue('continueAsNew', value)),
+        );
+      return execution.start('continueAsNew', 'continue', restart, decodeValue<never>);
+    },
+    carried: decodeValue(execution.journal.carried),
+  };
+}
+
+function toSignals(names: readonly string[]): string[] {
+  if (!Array.isArray(names) || names.length === 0 || names.length > AWAITED_SIGNALS_MAX) {
+    const expected = `an array of 1 to ${AWAITED_SIGNALS_MAX} names of signals`;
+    throw argumentError(`the second argument of waitForAny must be ${expected}, not ${describeValue(names)}`);
+  }
+  for (const name of names) checkName('signal', name);
+  return [...new Set(names)];
+}
+
+function timeoutOf({ timeoutMs }: WaitOptions): number | undefined {
+  return timeoutMs === Number.POSITIVE_INFINITY ? undefined : toDuration('timeoutMs', timeoutMs);
+}
+
+/** A handler that waits until a date computes a negative duration when it wakes. */
+function toDuration(name: string, given_ms: number | undefined): number | undefined {
+  const duration_ms = typeof given_ms === 'number' ? Math.max(0, Math.ceil(given_ms)) : given_ms;
+  checkRange(name, duration_ms, 0, DELAY_MS_MAX);
+  return duration_ms;
+}

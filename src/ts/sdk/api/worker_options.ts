@@ -1,0 +1,163 @@
+/** The public types of workers. */
+import { argumentError } from '../base/errors.js';
+import { ignoreOption, OptionReader } from '../base/options.js';
+import type { Message } from './message.js';
+
+// biome-ignore lint/suspicious/noConfusingVoidType: a handler that postpones its message returns what that call returns
+type Returned<Result> = Result | void;
+
+/**
+ * Handles one message. Returning acknowledges the message, and throwing fails the attempt. If the queue has
+ * `keepResults`, the return value is stored as JSON.
+ */
+export type MessageHandler<Body = unknown, Result = unknown> = (
+  message: Message<Body>,
+) => Returned<Result> | PromiseLike<Returned<Result>>;
+
+/**
+ * Handles a batch. Returning acknowledges the messages that the handler has not settled, and throwing fails them. The
+ * return value is ignored: `message.ack({ result })` stores a result.
+ */
+export type BatchHandler<Body = unknown> = (messages: Message<Body>[]) => unknown;
+
+/** The options that `Queue.work` and `Queue.receive` share. */
+export interface LeaseOptions {
+  /** @default 'default' */
+  readonly group?: string | undefined;
+  /**
+   * The duration of each lease, after which the message of a dead worker is delivered again.
+   * @default the group's `leaseMs`
+   */
+  readonly leaseMs?: number | undefined;
+  /**
+   * The most messages with the same key in one receive. They must be handled in order up to the first failure, which a
+   * worker does. A higher value speeds up a queue with few keys, if `concurrency`, `prefetch`, `size` or `max` leaves
+   * room for them. With `strictOrder` it counts as 1.
+   * @default 1
+   */
+  readonly perKey?: number | undefined;
+}
+
+/** Options of `Queue.work`. */
+export interface WorkOptions<Body = unknown> extends LeaseOptions {
+  /**
+   * The most messages that the worker handles at once.
+   * @default 1
+   */
+  readonly concurrency?: number | undefined;
+  /**
+   * The most messages that the worker holds beyond its free slots, up to 10,000, so that short jobs need not wait for the
+   * server. One that has not started within a second is released. A crash costs each of them an attempt.
+   * @default 0
+   */
+  readonly prefetch?: number | undefined;
+  /**
+   * How long a handler may run; 0 means no limit. The worker then fires `message.signal` and fails the attempt.
+   * Each recorded step of a workflow restarts this time.
+   * @default 900000 (15 minutes)
+   */
+  readonly timeoutMs?: number | undefined;
+  /**
+   * Whether a thread extends the worker's leases while the event loop is blocked, for up to `timeoutMs`. All workers of
+   * a process share that thread.
+   * @default true
+   */
+  readonly leaseThread?: boolean | undefined;
+  /**
+   * What `Queue.abort` does to a workflow. With `signal`, it ends one that waits, and fires `message.signal` of one that
+   * runs. With `throw`, the next step or wait fails once with the code `abort_requested`, so that a `catch` can clean up.
+   * That needs feature level 5.
+   * @default 'signal'
+   */
+  readonly onAbort?: 'signal' | 'throw' | undefined;
+  /** Closes the worker. */
+  readonly signal?: AbortSignal | undefined;
+  /**
+   * Is notified of each failed handler, receive and call of a message's method, and of each lease that is lost before its
+   * handler starts. The worker continues after all of them.
+   * @default a warning in the client's logger
+   */
+  readonly onError?: ((error: unknown, message?: Message<Body>) => unknown) | undefined;
+  /**
+   * Is called once the server has stored a dead letter that this worker has made. `error` is what the handler has thrown,
+   * or a `PhxQueueError`: `handler_timeout`, or `message_failed` after a call of `message.nack`. The worker waits for the
+   * hook for up to `timeoutMs`, and logs its errors. A crash skips it, whereas a `deadLetterQueue` gets every dead letter.
+   * @default none
+   */
+  readonly onDeadLetter?: ((error: unknown, message: Message<Body>) => unknown) | undefined;
+}
+
+/** Options of `Queue.workBatch`. With `perKey`, a batch may have several messages of a key, in their order. */
+export interface BatchOptions<Body = unknown> extends Omit<WorkOptions<Body>, 'onAbort' | 'prefetch'> {
+  /**
+   * The most messages in a batch, up to 10,000.
+   * @default 100
+   */
+  readonly size?: number | undefined;
+  /**
+   * How long a batch that could start waits for more messages.
+   * @default 0
+   */
+  readonly waitMs?: number | undefined;
+  /**
+   * The most batches that the worker handles at once.
+   * @default 1
+   */
+  readonly concurrency?: number | undefined;
+}
+
+/** Options of `Client.close` and `Worker.close`. */
+export interface CloseOptions {
+  /**
+   * How long to wait for running handlers. After that their signals fire and their messages are released. The
+   * call then waits at most 3 s more for a server that does not answer. With this option, a workflow is released as
+   * soon as its running steps are recorded.
+   * @default no limit besides each worker's `timeoutMs`
+   */
+  readonly timeoutMs?: number | undefined;
+}
+
+/** Throws `invalid_argument` for a generator function. Calling it runs none of its code, which would look like success. */
+export function checkNotGenerator(call: string, handler: object): void {
+  // Unlike `util.types`, the tag also identifies a bound function.
+  if (!Object.prototype.toString.call(handler).endsWith('GeneratorFunction]')) return;
+  throw argumentError(`the handler of ${call} is a generator function, so it would never run: remove the *`);
+}
+
+const PREFETCH_MAX = 10_000;
+
+/** Checks the option `prefetch`. Earlier releases ignored it, so a program may have a value of its own under that name. */
+export function readPrefetch(prefetch: number | undefined): number | undefined {
+  const given: unknown = prefetch;
+  if (given === undefined || given === '') return undefined;
+  if (typeof given === 'number' && Number.isInteger(given) && given >= 0 && given <= PREFETCH_MAX) return given;
+  return ignoreOption('prefetch', given, `an integer from 0 to ${PREFETCH_MAX}`);
+}
+
+/** Reads the option `leaseThread`. A wrong value gives the default and a warning. */
+export function readLeaseThread(given: unknown): boolean {
+  if (typeof given === 'boolean') return given;
+  if (given !== undefined && given !== '') ignoreOption('leaseThread', given, 'true or false');
+  return true;
+}
+
+const CLOSE_OPTIONS = new OptionReader<CloseOptions>('close', { timeoutMs: 'number' });
+
+/** Reads the time limit of a `close`, which is Infinity if there is none. */
+export function closeTimeoutOf(options: CloseOptions | undefined): number {
+  const given: unknown = CLOSE_OPTIONS.read<CloseOptions>(options).timeoutMs;
+  if (given === undefined || given === '') return Number.POSITIVE_INFINITY;
+  const timeout_ms = Number(given);
+  if (!Number.isNaN(timeout_ms)) return Math.max(timeout_ms, 0);
+  // A wrong value, such as NaN from an unset variable, must not interrupt the handlers.
+  return ignoreOption('timeoutMs', given, 'a number of milliseconds') ?? Number.POSITIVE_INFINITY;
+}
+
+/** A running `Queue.work` or `Queue.workBatch`. It keeps the process alive until it is closed. */
+export interface Worker {
+  /**
+   * Stops receiving, releases the messages that no handler has started, and waits for the others to be settled. If one
+   * of the worker's handlers awaits this, it starts closing and does not wait.
+   */
+  close(options?: CloseOptions): Promise<void>;
+}
