@@ -16,7 +16,7 @@ import type { Change } from '../../store_client/queues/admin/change.js';
 import type { AttemptTimes, ChangeOptions } from '../api/exchange.js';
 import { ApiError } from '../api/problem.js';
 import { Type } from '../api/schema.js';
-import { hasClientEnded } from './paced_input.js';
+import { hasClientEnded } from './overload/paced_input.js';
 
 const STAMP = /^id=([\w-]{16,64}), *sent=(-?\d{1,15}), *timeout=(\d{1,15}), *age=(\d{1,12})$/;
 const STAMP_RULE =

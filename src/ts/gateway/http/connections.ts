@@ -7,11 +7,11 @@ import { REQUESTS_MS_MAX, TurnBudget } from '../../common/throttling/turn_budget
 import { errorStack } from '../../errors.js';
 import type { GatewayContext } from '../api/route.js';
 import { refuseConnection } from './error_replies.js';
-import { ListenBacklog } from './listen_backlog.js';
-import { LoadShedder } from './load_shedder.js';
-import { PacedInput } from './paced_input.js';
-import { type ListenerState, SendBacklog } from './send_backlog.js';
-import type { SendMatcher } from './unparsed_send.js';
+import { ListenBacklog } from './overload/listen_backlog.js';
+import { LoadShedder } from './overload/load_shedder.js';
+import { PacedInput } from './overload/paced_input.js';
+import { type ListenerState, SendBacklog } from './overload/send_backlog.js';
+import type { SendMatcher } from './overload/unparsed_send.js';
 
 /** Beyond this share of the limit on connections, a burst would lock out probes and workers. */
 const CROWDED_SHARE = 0.8;

@@ -1,5 +1,5 @@
 /** Recognizes `SendMessage` and `SendMessageBatch` before they are parsed, so that a busy gateway can refuse them. */
-import { encodeRefusal, NO_CPU_TIME, type SendTarget } from '../http/unparsed_send.js';
+import { encodeRefusal, NO_CPU_TIME, type SendTarget } from '../http/overload/unparsed_send.js';
 import { failureJson, failureOf, JSON_TYPE } from './errors.js';
 
 const SEND_TARGET = /\nx-amz-target: *AmazonSQS\.SendMessage/i;

@@ -1,6 +1,6 @@
 /**
  * The load on a gateway must not cost the replica on its thread a lease. Three real nodes all get the load. Other load
- * could cost a lease too, so this file needs an idle machine. gateway/paced_input.test.ts checks the cause: short turns.
+ * could cost a lease too, so this file needs an idle machine. gateway/http/overload/paced_input.test.ts checks the cause: short turns.
  */
 // This file needs the shipped programs, because it depends on their speed.
 import { once } from 'node:events';

@@ -4,9 +4,9 @@ import { type AddressInfo, connect, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { TurnBudget } from '../../src/ts/common/throttling/turn_budget.js';
-import { PacedInput } from '../../src/ts/gateway/http/paced_input.js';
-import { like } from '../support/like.js';
+import { TurnBudget } from '../../../../src/ts/common/throttling/turn_budget.js';
+import { PacedInput } from '../../../../src/ts/gateway/http/overload/paced_input.js';
+import { like } from '../../../support/like.js';
 
 /** Each step takes 1 ms of the returned budget. */
 function countSteps(t: ExecutionContext) {

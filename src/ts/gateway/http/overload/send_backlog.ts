@@ -1,5 +1,5 @@
 /** Holds the sends for which a gateway has no CPU time yet, and refuses the excess of a lasting overload. */
-import type { TurnBudget } from '../../common/throttling/turn_budget.js';
+import type { TurnBudget } from '../../../common/throttling/turn_budget.js';
 
 /** How long a send may wait while further ones arrive: only on new connections, in any other burst, and in an overload. */
 const WAIT_MS_MAX = { new_connections: 5_000, burst: 2_000, overload: 100 } as const;

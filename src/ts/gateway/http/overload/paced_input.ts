@@ -3,8 +3,8 @@
  * same thread must renew its leases. It works below HTTP and the stream, and so covers everything that a read starts.
  */
 import type { Socket } from 'node:net';
-import { countTraffic } from '../../common/throttling/buffer_collector.js';
-import type { TurnBudget } from '../../common/throttling/turn_budget.js';
+import { countTraffic } from '../../../common/throttling/buffer_collector.js';
+import type { TurnBudget } from '../../../common/throttling/turn_budget.js';
 import type { HeldInput, LoadShedder } from './load_shedder.js';
 
 /** A read is passed on in slices of this size, because it may hold a thousand small requests. */

@@ -2,9 +2,9 @@
  * Recognizes a send in the first bytes of a request, so that a busy gateway can refuse it without the cost of its HTTP
  * server. Nothing here admits a request: a send that gets its turn is parsed and checked like any other.
  */
-import { node_http } from '../../common/net/node_http.js';
-import { PROBLEM, PROTOBUF_TYPE } from '../../common/stream/stream_payloads.js';
-import { ApiError, PROBLEM_TYPE, problemOf, retryAfterS } from '../api/problem.js';
+import { node_http } from '../../../common/net/node_http.js';
+import { PROBLEM, PROTOBUF_TYPE } from '../../../common/stream/stream_payloads.js';
+import { ApiError, PROBLEM_TYPE, problemOf, retryAfterS } from '../../api/problem.js';
 
 /** The head of a request must end within this many bytes. */
 const SEARCHED_BYTES_MAX = 16 * 1024;

@@ -1,7 +1,7 @@
 import { mock } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from 'ava';
-import { ListenBacklog } from '../../../src/ts/gateway/http/listen_backlog.js';
+import { ListenBacklog } from '../../../../src/ts/gateway/http/overload/listen_backlog.js';
 
 /** Accepts a connection in each turn, and resolves to the time at which the listener counts as behind. */
 async function behindAfterMs(turn_ms: number): Promise<number> {

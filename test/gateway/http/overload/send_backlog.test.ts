@@ -1,5 +1,5 @@
 import test from 'ava';
-import { SendBacklog } from '../../../src/ts/gateway/http/send_backlog.js';
+import { SendBacklog } from '../../../../src/ts/gateway/http/overload/send_backlog.js';
 
 function setUp() {
   const tasks: (() => void)[] = [];
