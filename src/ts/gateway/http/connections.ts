@@ -1,4 +1,4 @@
-/** Shares a gateway's CPU time between new connections, sends and all other input. */
+/** Divides a gateway's CPU time among new connections, sends and all other input. */
 import type { Server } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
@@ -13,8 +13,8 @@ import { PacedInput } from './overload/paced_input.js';
 import { type ListenerState, SendBacklog } from './overload/send_backlog.js';
 import type { SendMatcher } from './overload/unparsed_send.js';
 
-/** Beyond this share of the limit on connections, a burst would lock out probes and workers. */
-const CROWDED_SHARE = 0.8;
+/** Beyond this fraction of the limit on connections, a burst would lock out probes and workers. */
+const CROWDED_FRACTION = 0.8;
 /** The most connections that one turn accepts, with or without a socket. */
 const CONNECTIONS_PER_TURN_MAX = 512;
 
@@ -57,7 +57,7 @@ export class Connections implements ListenerState {
   }
 
   get #is_crowded(): boolean {
-    return this.#count > CROWDED_SHARE * this.#connections_max;
+    return this.#count > CROWDED_FRACTION * this.#connections_max;
   }
 
   get #count(): number {
@@ -96,7 +96,7 @@ export class Connections implements ListenerState {
       if (connection === undefined) return true;
       if (this.#count >= this.#connections_max) {
         connection.close();
-      } else if (!this.#holdSend(connection, serve)) {
+      } else if (!this.#takeSend(connection, serve)) {
         serve(connection.toSocket());
         sockets += 1;
       }
@@ -105,15 +105,15 @@ export class Connections implements ListenerState {
   }
 
   /** Returns true if a send has arrived on a connection, and now waits for its turn. */
-  #holdSend(connection: AcceptedConnection, serve: (socket: Socket) => Socket): boolean {
+  #takeSend(connection: AcceptedConnection, serve: (socket: Socket) => Socket): boolean {
     // A closed gateway has already ended the connection.
     const take = (): boolean => this.#waiting.delete(connection);
-    const is_held = this.#shedder.holdWithoutSocket(connection.peek(), {
+    const is_taken = this.#shedder.takeSendWithoutSocket(connection.peek(), {
       open: (bytes) => (take() ? serve(connection.toSocket(bytes)) : undefined),
       answer: (reply) => void (take() && connection.answer(reply)),
     });
-    if (is_held) this.#waiting.add(connection);
-    return is_held;
+    if (is_taken) this.#waiting.add(connection);
+    return is_taken;
   }
 
   /** Handles the server's `clientError` event. */

@@ -8,7 +8,7 @@ import { PROBLEM } from '../../../../src/ts/common/stream/stream_payloads.js';
 import { TurnBudget } from '../../../../src/ts/common/throttling/turn_budget.js';
 import { LoadShedder } from '../../../../src/ts/gateway/http/overload/load_shedder.js';
 import { PacedInput } from '../../../../src/ts/gateway/http/overload/paced_input.js';
-import type { HeldSend } from '../../../../src/ts/gateway/http/overload/send_backlog.js';
+import type { BackloggedSend } from '../../../../src/ts/gateway/http/overload/send_backlog.js';
 import { matchApiSend } from '../../../../src/ts/gateway/http/overload/unparsed_send.js';
 import { like } from '../../../support/like.js';
 import { RawConnection } from '../../../support/raw_connection.js';
@@ -18,7 +18,7 @@ const PATH = '/v1/queues/q/messages';
 const SEND = postText(PATH, 'body');
 const sendWith = (header: string): string => SEND.replace('Host', `${header}\r\nHost`);
 
-const REFUSING = { is_empty: false, add: (_: string, { refuse }: HeldSend) => Boolean(setImmediate(refuse)) };
+const REFUSING = { is_empty: false, add: (_: string, { refuse }: BackloggedSend) => Boolean(setImmediate(refuse)) };
 
 async function setUp(t: ExecutionContext, backlog = REFUSING) {
   const shedder = new LoadShedder(backlog as never, [matchApiSend], () => undefined);
@@ -56,7 +56,7 @@ test("another request's body is never taken for a send", async (t) => {
 
 test('a waiting send counts with the part of its body that is read behind its head', async (t) => {
   const sizes: number[] = [];
-  const add = (name: string, send: HeldSend): boolean => sizes.push(send.bytes) > 0 && REFUSING.add(name, send);
+  const add = (name: string, send: BackloggedSend): boolean => sizes.push(send.bytes) > 0 && REFUSING.add(name, send);
   for (const length of [20_000, 1_000_000]) {
     const { ask } = await setUp(t, { is_empty: false, add });
     await ask(postText(PATH, '', length));

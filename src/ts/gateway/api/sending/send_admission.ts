@@ -9,7 +9,7 @@ import { TIMEOUT_MS, type WaitingCaller } from '../../../store_client/queues/con
 
 /** A queue has about as many bytes in flight as its stores confirm in this time. */
 const TARGET_MS = 250;
-/** The queues with sends in progress share this many bytes beyond that. */
+/** The queues with sends in progress together get this many bytes beyond that. */
 const EXTRA_BYTES = 1024 * 1024;
 /** The time in which the waiting sends must be able to drain: in a burst, and once the queue has had to refuse some. */
 const DRAIN_MS_MAX = { burst: 12_000, overload: 1_000 } as const;
@@ -17,8 +17,8 @@ const DRAIN_MS_MAX = { burst: 12_000, overload: 1_000 } as const;
 const OVERLOAD_MS = 3_000;
 /** Stores that confirm nothing for this long have an outage, such as a failover, and not an overload. */
 const OUTAGE_MS = 1_500;
-/** A refusal must reach the caller in time, so a send waits for only this share of the caller's time. */
-const WAIT_SHARE = 0.9;
+/** A refusal must reach the caller in time, so a send waits for only this fraction of the caller's time. */
+const WAIT_FRACTION = 0.9;
 
 type Clock = Pick<Environment, 'monotonic_ms' | 'after'>;
 
@@ -109,7 +109,7 @@ class WaitingSends {
       return Promise.resolve(null);
     }
     return new Promise((resolve) => {
-      const wait_ms = Math.max(0, Math.min(TIMEOUT_MS, WAIT_SHARE * caller.left_ms));
+      const wait_ms = Math.max(0, Math.min(TIMEOUT_MS, WAIT_FRACTION * caller.left_ms));
       const cancelTimer = this.#clock.after(wait_ms, () => this.#refuse(send));
       const send = { bytes, caller, arrived_ms, resolve, cancelTimer };
       this.#sends.add(send);

@@ -1,6 +1,17 @@
 /**
- * Keeps a gateway responsive when sends need more CPU time than it has. It takes them off their connections before the
- * HTTP server parses them, so that probes and workers pass them, and a refusal costs little more than a read and a write.
+ * Keeps a gateway responsive when sends need more CPU time than it has. While the gateway keeps up, every request goes
+ * straight to the HTTP server, and this file just tracks which connections are between two requests.
+ *
+ * When the gateway falls behind, it offers each read to the shedder. If the read begins a send, the shedder takes it
+ * before the HTTP server has parsed it, and puts it into the backlog of sends. Probes and workers thus overtake the
+ * sends. The backlog decides what becomes of each one, and the shedder carries that out:
+ *
+ * - A send that is *started* goes to the HTTP server, which parses and checks it like any other request.
+ * - A send that is *refused* gets a prepared `overloaded` reply, and its bytes are dropped. The HTTP server never sees
+ *   it, so nothing is stored, and the refusal costs little more than a read and a write.
+ *
+ * The shedder takes a send only from an idle connection, because its refusal would otherwise overtake an earlier reply.
+ * Whatever it does not take stays on the usual path to the HTTP server.
  */
 import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
@@ -8,29 +19,31 @@ import type { Duplex } from 'node:stream';
 import type { SendBacklog } from './send_backlog.js';
 import { peekSend, type Refusal, type SendMatcher, type UnparsedSend } from './unparsed_send.js';
 
-/** A socket reads up to this many bytes at once, and continues behind the head of a send that waits. */
+/** A socket reads up to this many bytes at once, so a waiting send occupies about this much memory at most. */
 const READ_BYTES_MAX = 64 * 1024;
 
+/** What the shedder knows about one socket. */
 interface Connection {
-  /** The requests that the HTTP server has begun and not answered. */
+  /** The number of requests that the HTTP server has begun and not answered. */
   requests: number;
   /** Whether the next byte begins a request, and all earlier ones have their replies. */
   is_idle: boolean;
+  /** Whether the shedder has ever refused a send on this connection. */
   has_refused: boolean;
-  /** Tells the backlog that the send which it has started is over. */
+  /** Set while a send from the backlog runs. It tells the backlog that the send has its reply or has lost its socket. */
   onSendEnd: (() => void) | undefined;
 }
 
-/** The input of a connection, whose first read is waiting. */
-export interface HeldInput {
+/** The input of a socket whose send waits in the backlog. */
+export interface WaitingInput {
   /** Passes the input to the HTTP server. */
   readonly resume: () => void;
   /** Drops this many bytes, also if they are yet to arrive, and continues behind them. */
   readonly skip: (bytes: number) => void;
 }
 
-/** A new connection that has no socket yet. */
-export interface HeldConnection {
+/** A new connection of which the gateway has just the file descriptor. Creating a socket costs more than a refusal. */
+export interface ConnectionWithoutSocket {
   /** Passes the connection and its first `bytes` to the HTTP server. Returns the socket, unless the server has closed. */
   readonly open: (bytes: number) => Socket | undefined;
   /** Writes the reply, and closes the connection. */
@@ -54,7 +67,7 @@ export class LoadShedder {
     this.#onRefusal = onRefusal;
   }
 
-  /** Whether sends are waiting, which a new one must not pass. */
+  /** Whether sends are waiting. A new send must then join them, even if the gateway has time for it. */
   get has_backlog(): boolean {
     return !this.#backlog.is_empty;
   }
@@ -84,14 +97,21 @@ export class LoadShedder {
     });
   }
 
-  /** Whether a connection is in use, although the HTTP server may have seen no request on it. */
+  /**
+   * Whether a connection is idle and has had a refusal. The HTTP server may have seen no request on it, and would then
+   * report a timeout to a client that has behaved correctly.
+   */
   isIdleAfterRefusal(socket: Duplex): boolean {
     const connection = this.#connections.get(socket);
     return connection?.is_idle === true && connection.has_refused;
   }
 
-  /** Returns true if a read begins a send that now waits. One of the functions of `input` is then called later. */
-  hold(socket: Socket, read: Buffer, input: HeldInput): boolean {
+  /**
+   * Puts the send with which a read begins into the backlog, and returns true. The shedder later calls one of the
+   * functions of `input`. It returns false if the connection is not idle, if the read is no send or has further requests
+   * behind the send, or if the backlog has no memory for it.
+   */
+  takeSend(socket: Socket, read: Buffer, input: WaitingInput): boolean {
     const connection = this.#connections.get(socket);
     // A client that does not read its replies is left to the backpressure of the HTTP server.
     if (connection?.is_idle !== true || socket.writableNeedDrain) return false;
@@ -106,17 +126,21 @@ export class LoadShedder {
     const refuse = (): void => {
       connection.has_refused = true;
       writeRefusal(socket, send);
+      // A refusal keeps the connection open, unless the client has asked to close it or the send's length is unknown.
       input.skip(send.is_last ? Infinity : send.bytes);
       this.#onRefusal(send.target.refusal, performance.now() - arrived_ms);
     };
     const is_first = socket.bytesRead === read.length;
-    // With TLS, the first read is one record, in which many clients put only the head.
+    // The announced size counts, because the socket keeps reading, and with TLS the first read is often just the head.
     const bytes = send.bytes === Infinity ? read.length : Math.min(send.bytes, READ_BYTES_MAX);
     return this.#backlog.add(send.target.queue, { bytes, arrived_ms, is_first, start, refuse });
   }
 
-  /** Like `hold`, for the bytes that have arrived on a new connection. They must be a whole send. */
-  holdWithoutSocket(arrived: Buffer, { open, answer }: HeldConnection): boolean {
+  /**
+   * Like `takeSend`, for the bytes that have arrived on a new connection. It takes them only if they are one whole send.
+   * A refusal always closes such a connection.
+   */
+  takeSendWithoutSocket(arrived: Buffer, { open, answer }: ConnectionWithoutSocket): boolean {
     const send = peekSend(arrived, this.#matchers);
     if (send?.bytes !== arrived.length) return false;
     const { queue, refusal } = send.target;
@@ -131,7 +155,7 @@ export class LoadShedder {
       answer(refusal.closing);
       this.#onRefusal(refusal, performance.now() - arrived_ms);
     };
-    // The send stays in the kernel, so only the limit on connections bounds it.
+    // The send's bytes stay in the kernel, so they do not count as memory. The limit on connections bounds them.
     return this.#backlog.add(queue, { bytes: 0, arrived_ms, is_first: true, start, refuse });
   }
 }

@@ -1,18 +1,43 @@
 /**
- * Limits the time per turn of the event loop that goes into the input of a gateway's clients, because a replica on the
- * same thread must renew its leases. It works below HTTP and the stream, and so covers everything that a read starts.
+ * Limits the time that a gateway spends on its clients' input in each turn of the event loop. A replica runs on the same
+ * thread, and would lose its Paxos leases if clients could keep that thread busy.
+ *
+ * This file stands between a socket's native side and its readers, which are the HTTP server and the stream. It replaces
+ * the socket's `push`, by which Node.js passes each read on, and its `_read`, by which the readers ask for more. Normally
+ * the turn has time left, and a read goes to the readers at once. Otherwise the read is queued, the socket stops reading,
+ * and a later turn passes the queued reads on in their order. Pacing itself never drops or refuses anything.
+ *
+ * A read that begins an HTTP or SQS send is offered to the load shedder instead, if the turn has no time left or other
+ * sends are already waiting. The shedder later starts that send or refuses it.
+ *
+ * | State of a socket | Event | Action | Next state |
+ * |---|---|---|---|
+ * | `flowing` | A read, which the shedder takes | The socket keeps reading | `send_waiting` |
+ * | `flowing` | Another read, with time left | Pass it on in slices | `flowing`, or `queued` if the time ends first |
+ * | `flowing` | Another read, without time left | Queue it | `queued` |
+ * | `queued`, `send_waiting` | A read | Queue it, and stop reading | Unchanged |
+ * | `queued` | The socket's turn | Pass the oldest read on | `flowing` once the queue is empty |
+ * | `send_waiting` | The shedder starts the send | Pass its read on | `queued` if reads remain, or `flowing` |
+ * | `send_waiting` | The shedder refuses the send | Drop its bytes, also later ones | The same |
+ *
+ * The end of the input (the client's FIN) is queued like a read, so it never overtakes data.
  */
 import type { Socket } from 'node:net';
 import { countTraffic } from '../../../common/throttling/buffer_collector.js';
 import type { TurnBudget } from '../../../common/throttling/turn_budget.js';
-import type { HeldInput, LoadShedder } from './load_shedder.js';
+import type { LoadShedder, WaitingInput } from './load_shedder.js';
 
-/** A read is passed on in slices of this size, because it may hold a thousand small requests. */
+/** A read is passed on in slices of this size, because it may contain a thousand small requests. */
 const SLICE_BYTES = 16 * 1024;
-/** With this much input waiting, all sockets stop reading, and take turns to start again. */
-const HELD_BYTES_MAX = 8 * 1024 * 1024;
+/** Once a server's sockets have queued this much in all, each of them stops reading and waits for a turn to go on. */
+const QUEUED_BYTES_MAX = 8 * 1024 * 1024;
 
-/** The native side of a socket. `pause` does not stop its reads, and belongs to the protocol's own backpressure. */
+/** The bytes of one read, or null for the end of the input. */
+type Read = Buffer | null;
+
+type InputState = 'flowing' | 'queued' | 'send_waiting';
+
+/** The native side of a socket. The socket's `pause` does not stop its reads, and the protocols use that themselves. */
 interface Handle {
   reading: boolean;
   readStop(): void;
@@ -26,41 +51,47 @@ export function hasClientEnded(socket: Socket): boolean {
   return socket.destroyed || socket.readableEnded || ENDED.has(socket);
 }
 
-/** What the sockets of one server share. */
+/** What the sockets of one server have in common. */
 interface Pacing {
+  /** Measures the time that the current turn has used, and runs deferred tasks in later turns, oldest first. */
   readonly budget: TurnBudget;
   readonly shedder: LoadShedder | undefined;
   readonly onBug: (error: unknown) => void;
-  /** Is told when a read has had to wait. */
-  readonly onHeld: () => void;
-  held_bytes: number;
+  /** A socket calls this after it has queued a read. */
+  readonly onQueued: () => void;
+  /** The size of all queued reads. The first read of a send in the shedder does not count. */
+  queued_bytes: number;
 }
 
 /** Paces the input of the sockets of one server. */
 export class PacedInput {
   readonly #pacing: Pacing;
-  /** The sockets that are not waiting for their turn to read again. */
+  /** The open sockets, except those that `#stopAllIfFull` has stopped. */
   readonly #reading = new Set<Socket>();
 
-  /** An error that a socket's input causes ends that connection, and not the process. It goes to `onBug`. */
+  /** If a reader throws, its connection ends and `onBug` gets the error. The process continues. */
   constructor(onBug: (error: unknown) => void, budget: TurnBudget, shedder?: LoadShedder) {
-    this.#pacing = { budget, shedder, onBug, onHeld: () => this.#stopAllIfFull(), held_bytes: 0 };
+    this.#pacing = { budget, shedder, onBug, onQueued: () => this.#stopAllIfFull(), queued_bytes: 0 };
   }
 
-  /** Call this after the HTTP server has taken the socket. */
+  /** Begins to pace a socket. Call this after the HTTP server has taken it. */
   add(socket: Socket): void {
     const input = new SocketInput(socket, this.#pacing);
     this.#pacing.shedder?.add(socket);
     socket.push = input.onRead;
-    socket._read = input.readUnlessHeld;
+    socket._read = input.readUnlessQueued;
     // The HTTP parser reads from the native side directly until the socket gets a listener.
     socket.on('data', ignore).off('data', ignore);
     this.#reading.add(socket);
     socket.once('close', () => this.#reading.delete(socket));
   }
 
+  /**
+   * A socket stops after one queued read, but thousands of sockets could each queue one. Above the limit, this method
+   * therefore also stops the sockets that have queued nothing. Each starts again behind the reads that are queued now.
+   */
   #stopAllIfFull(): void {
-    if (this.#pacing.held_bytes <= HELD_BYTES_MAX) return;
+    if (this.#pacing.queued_bytes <= QUEUED_BYTES_MAX) return;
     for (const socket of this.#reading) {
       const handle: Handle | null = Reflect.get(socket, '_handle');
       if (handle?.reading !== true) continue;
@@ -76,18 +107,19 @@ export class PacedInput {
   }
 }
 
-/** Stands between the native side of a socket and its readers. */
-class SocketInput implements HeldInput {
+/** The input of one socket. The table at the top of this file has its states. */
+class SocketInput implements WaitingInput {
   readonly #socket: Socket;
   readonly #pacing: Pacing;
+  /** The socket's own methods, which this class has replaced. */
   readonly #plainPush: Socket['push'];
   readonly #plainRead: Socket['_read'];
-  /** The reads that wait, and null for the end of the input. */
-  readonly #held: (Buffer | null)[] = [];
-  /** The first read of a send that waits in the shedder. It precedes `#held`. */
+  /** The reads that wait for a turn, oldest first. */
+  readonly #queue: Read[] = [];
+  /** The first read of the send that waits in the shedder. It is older than everything in `#queue`. */
   #send: Buffer | undefined;
-  /** The bytes of a refused send that are yet to be dropped. */
-  #skipped_bytes = 0;
+  /** How many further bytes belong to a refused send, and must be dropped. */
+  #bytes_to_drop = 0;
 
   constructor(socket: Socket, pacing: Pacing) {
     this.#socket = socket;
@@ -96,88 +128,108 @@ class SocketInput implements HeldInput {
     this.#plainRead = socket._read;
   }
 
-  /** Returns whether the socket may read further. If not, it starts again when it has got the held bytes. */
-  readonly onRead = (bytes: Buffer | null): boolean => {
-    const { budget, shedder, onHeld } = this.#pacing;
-    if (bytes === null) ENDED.add(this.#socket);
-    else countTraffic(bytes.length);
-    const is_waiting = this.#held.length > 0 || this.#send !== undefined;
-    const has_time = !is_waiting && budget.hasTime();
-    if (!is_waiting && (!has_time || shedder?.has_backlog) && this.#holdSend(bytes)) return true;
-    if (has_time) {
-      const may_read = this.#pass(bytes);
-      if (this.#held.length === 0) return may_read;
-    } else {
-      this.#held.push(bytes);
-      this.#pacing.held_bytes += bytes?.length ?? 0;
+  get #state(): InputState {
+    if (this.#send !== undefined) return 'send_waiting';
+    return this.#queue.length > 0 ? 'queued' : 'flowing';
+  }
+
+  /** Takes a read from the native side, and returns whether the socket may read further. */
+  readonly onRead = (read: Read): boolean => {
+    const { budget, shedder, onQueued } = this.#pacing;
+    if (read === null) ENDED.add(this.#socket);
+    else countTraffic(read.length);
+    if (this.#state !== 'flowing') {
+      this.#enqueue(read);
+      onQueued();
+      return false;
     }
-    if (!is_waiting) this.#deferHeld();
-    onHeld();
+    const has_time = budget.hasTime();
+    if ((!has_time || shedder?.has_backlog) && this.#offerToShedder(read)) return true;
+    if (has_time) {
+      const may_read = this.#pass(read);
+      if (this.#queue.length === 0) return may_read;
+    } else {
+      this.#enqueue(read);
+    }
+    this.#scheduleQueue();
+    onQueued();
     return false;
   };
 
-  readonly readUnlessHeld = (size: number): void => {
+  /** The readers call this when they want more. A socket reads again once its queue is empty. */
+  readonly readUnlessQueued = (size: number): void => {
     const socket = this.#socket;
-    if (this.#held.length === 0 && !ENDED.has(socket) && !socket.destroyed) this.#plainRead.call(socket, size);
+    if (this.#queue.length === 0 && !ENDED.has(socket) && !socket.destroyed) this.#plainRead.call(socket, size);
   };
 
   readonly resume = (): void => {
-    const bytes = this.#send;
+    const send = this.#send;
     this.#send = undefined;
-    if (bytes !== undefined) this.#pass(bytes);
-    this.#deferHeld();
+    if (send !== undefined) this.#pass(send);
+    this.#scheduleQueue();
   };
 
   skip(bytes: number): void {
-    this.#skipped_bytes = bytes;
+    this.#bytes_to_drop = bytes;
     this.resume();
   }
 
-  #holdSend(bytes: Buffer | null): boolean {
-    if (bytes === null || this.#skipped_bytes > 0) return false;
-    if (this.#pacing.shedder?.hold(this.#socket, bytes, this)) this.#send = bytes;
+  /** Returns whether the shedder has taken the read. The rest of a refused send cannot begin another one. */
+  #offerToShedder(read: Read): boolean {
+    if (read === null || this.#bytes_to_drop > 0) return false;
+    if (this.#pacing.shedder?.takeSend(this.#socket, read, this)) this.#send = read;
     return this.#send !== undefined;
   }
 
-  #deferHeld(): void {
-    if (this.#held.length > 0) this.#pacing.budget.defer(this.#passHeld);
+  #enqueue(read: Read): void {
+    this.#queue.push(read);
+    this.#pacing.queued_bytes += read?.length ?? 0;
   }
 
-  readonly #passHeld = (): void => {
-    const bytes = this.#held.shift() ?? null;
-    this.#pacing.held_bytes -= bytes?.length ?? 0;
-    this.#pass(bytes);
-    this.#deferHeld();
+  /** Asks for one turn. A socket passes one read in each of its turns, so that the sockets alternate. */
+  #scheduleQueue(): void {
+    if (this.#queue.length > 0) this.#pacing.budget.defer(this.#passOldest);
+  }
+
+  readonly #passOldest = (): void => {
+    const read = this.#queue.shift() ?? null;
+    this.#pacing.queued_bytes -= read?.length ?? 0;
+    this.#pass(read);
+    this.#scheduleQueue();
   };
 
-  /** Returns whether the socket may read further. */
-  #pass(bytes: Buffer | null): boolean {
-    if (bytes === null) return this.#push(null);
-    const skipped = Math.min(this.#skipped_bytes, bytes.length);
-    this.#skipped_bytes -= skipped;
-    if (skipped === bytes.length) {
+  /**
+   * Gives a read to the readers, and returns whether the socket may read further. If the turn's time ends between two
+   * slices, the rest returns to the front of the queue, and the caller must schedule the queue.
+   */
+  #pass(read: Read): boolean {
+    if (read === null) return this.#push(null);
+    const dropped = Math.min(this.#bytes_to_drop, read.length);
+    this.#bytes_to_drop -= dropped;
+    if (dropped === read.length) {
       // The readers have got nothing, so they will not ask for more.
-      this.readUnlessHeld(0);
+      this.readUnlessQueued(0);
       return true;
     }
-    let rest = skipped === 0 ? bytes : bytes.subarray(skipped);
+    let rest = dropped === 0 ? read : read.subarray(dropped);
     while (rest.length > SLICE_BYTES && !this.#socket.destroyed) {
       this.#push(rest.subarray(0, SLICE_BYTES));
       rest = rest.subarray(SLICE_BYTES);
       if (this.#pacing.budget.hasTimeLeft()) continue;
-      this.#held.unshift(rest);
-      this.#pacing.held_bytes += rest.length;
+      this.#queue.unshift(rest);
+      this.#pacing.queued_bytes += rest.length;
       return false;
     }
     return this.#push(rest);
   }
 
-  #push(bytes: Buffer | null): boolean {
+  /** The readers run inside this call, so parsing and the start of each request count as the turn's time. */
+  #push(read: Read): boolean {
     const socket = this.#socket;
     if (socket.destroyed) return false;
     try {
       this.#pacing.shedder?.noteInput(socket);
-      return this.#plainPush.call(socket, bytes);
+      return this.#plainPush.call(socket, read);
     } catch (error) {
       socket.destroy();
       this.#pacing.onBug(error);

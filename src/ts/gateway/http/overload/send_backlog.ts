@@ -1,51 +1,73 @@
-/** Holds the sends for which a gateway has no CPU time yet, and refuses the excess of a lasting overload. */
+/**
+ * Keeps the unparsed sends for which a gateway has no CPU time yet, and decides which of them to refuse.
+ *
+ * Normally every send is started as soon as a turn of the event loop has time for it. Each queue's sends start in the
+ * order of their arrival, and the queues alternate. A *burst* of sends that ends is served whole, however long it takes,
+ * because there is no timer: only the arrival of a send can cause refusals. That arrival refuses the oldest sends of its
+ * own queue if they are overdue. The state of the backlog says when a send is overdue:
+ *
+ * | State | A send is overdue after | Sends in progress for one queue |
+ * |---|---|---|
+ * | `burst` | 2 s, or 5 s if the arriving sends are the first of their connections | Any number |
+ * | `overload` | 100 ms | At most 256 |
+ *
+ * Each arrival sets the state anew. It is `overload` if a send was refused in the last 3 s or the server is short of
+ * connections, and `burst` otherwise. The state is the same for all queues.
+ *
+ * Two kinds of send are never refused: the last 32 of the whole backlog, and those of a queue whose backlog is below the
+ * average of the queues that have sends waiting or in progress. A flood for one queue thus spares the others.
+ */
 import type { TurnBudget } from '../../../common/throttling/turn_budget.js';
 
-/** How long a send may wait while further ones arrive: only on new connections, in any other burst, and in an overload. */
+/** The times after which a waiting send is overdue. */
 const WAIT_MS_MAX = { new_connections: 5_000, burst: 2_000, overload: 100 } as const;
 /** An overload lasts for this long after a refusal. */
 const OVERLOAD_MS = 3_000;
-/** An arrival displaces up to this many overdue sends. So a backlog shrinks, but a burst that has ended is served whole. */
+/** An arrival refuses up to this many overdue sends. With more than one, the backlog shrinks under a lasting overload. */
 const REFUSALS_PER_ARRIVAL = 2;
-/** So few sends only wait for the next turn, however long that takes. */
+/** Refusals leave at least this many sends. So few are waiting for one slow turn, and not because of an overload. */
 const SENDS_MIN = 32;
 /** In an overload, a queue has at most this many sends in progress. More would only wait at a master that is busy too. */
 const RUNNING_MAX = 256;
+/** Once the waiting sends occupy this much memory, `add` takes no further one that needs memory. */
 const BYTES_MAX = 16 * 1024 * 1024;
 
 /** A send that has not been parsed. The backlog calls one of its two functions, once. */
-export interface HeldSend {
+export interface BackloggedSend {
+  /** The memory that it occupies. It is 0 if its bytes are still in the kernel. */
   readonly bytes: number;
   readonly arrived_ms: number;
   /** Whether it is the first request of its connection. */
   readonly is_first: boolean;
-  /** It must call `onEnd` once the send has its reply or has lost its connection. */
+  /** Passes the send to the HTTP server. It must call `onEnd` once the send has its reply or has lost its connection. */
   readonly start: (onEnd: () => void) => void;
   readonly refuse: () => void;
 }
 
 /** What a backlog must know about its server. */
 export interface ListenerState {
-  /** Whether new connections need this turn of the event loop, so that even refusals must wait. */
+  /** Whether new connections need this turn of the event loop. Refusals are then left to a later arrival. */
   readonly is_accepting: boolean;
-  /** Each waiting send occupies a connection, so no burst may wait while clients cannot get further ones. */
+  /** Whether clients can hardly get further connections. Each waiting send occupies one, so no burst may wait then. */
   readonly lacks_connections: boolean;
-  /** Whether the sends of new connections are about to take the last ones, so that even such a burst may not wait. */
+  /** The stricter test for a burst on new connections: whether its sends are about to take the last connections. */
   readonly is_full_of_sends: boolean;
 }
 
+/** The sends of one queue. */
 interface QueueBacklog {
   readonly name: string;
   /** Oldest first. A connection has at most one send here. */
-  readonly sends: HeldSend[];
-  /** The sends that have arrived since the last search for overdue ones. */
+  readonly sends: BackloggedSend[];
+  /** The number of sends that have arrived since the last search for overdue ones. */
   arrivals: number;
   /** Whether one of those has come on a connection that was used before. */
   has_reuse: boolean;
+  /** The number of sends that were started and have no reply yet. */
   running: number;
 }
 
-/** The queues take turns, so that only those with more than their share of the sends get refusals. */
+/** The waiting sends of one server, by queue. It starts them as CPU time allows, and refuses overdue ones. */
 export class SendBacklog {
   readonly #budget: Pick<TurnBudget, 'defer'>;
   readonly #listener: ListenerState;
@@ -53,12 +75,13 @@ export class SendBacklog {
   readonly #queues = new Map<string, QueueBacklog>();
   /** The queues that may start a send, in the order of their turns. */
   readonly #ready = new Set<QueueBacklog>();
+  /** The number of waiting sends of all queues, and their memory. */
   #count = 0;
   #bytes = 0;
-  /** The calls of `#startNext` that wait in the budget. A refused send leaves its call to a later one. */
+  /** The number of deferred calls of `#startNext`. Each starts one send, whichever is next by then. */
   #tasks = 0;
   #refused_ms = Number.NEGATIVE_INFINITY;
-  #is_overloaded = false;
+  #state: 'burst' | 'overload' = 'burst';
 
   constructor(budget: Pick<TurnBudget, 'defer'>, listener: ListenerState) {
     this.#budget = budget;
@@ -69,8 +92,11 @@ export class SendBacklog {
     return this.#count === 0;
   }
 
-  /** Takes a send, and refuses overdue ones of its queue. Returns false if it has no memory for the send. */
-  add(name: string, send: HeldSend): boolean {
+  /**
+   * Refuses overdue sends of the queue `name`, and adds a send to it. Without memory for that send, it returns false
+   * and calls neither of its functions. The caller then passes the send to the HTTP server like any other input.
+   */
+  add(name: string, send: BackloggedSend): boolean {
     const queue = this.#queues.get(name) ?? { name, sends: [], arrivals: 0, has_reuse: false, running: 0 };
     this.#queues.set(name, queue);
     queue.arrivals += 1;
@@ -91,14 +117,15 @@ export class SendBacklog {
     const { has_reuse } = queue;
     queue.arrivals = 0;
     queue.has_reuse = false;
-    // A single burst of connections takes seconds to accept, so its sends only seem to keep arriving.
+    // A burst of new connections gets more time. Accepting it takes seconds, so it looks like a lasting load.
     const burst_ms = has_reuse ? WAIT_MS_MAX.burst : WAIT_MS_MAX.new_connections;
     const listener = this.#listener;
     const lacks_connections = has_reuse ? listener.lacks_connections : listener.is_full_of_sends;
-    this.#is_overloaded = now_ms - this.#refused_ms < OVERLOAD_MS || lacks_connections;
+    const has_refused_lately = now_ms - this.#refused_ms < OVERLOAD_MS;
+    this.#state = has_refused_lately || lacks_connections ? 'overload' : 'burst';
     // A queue with less than the average backlog is not the cause of the overload.
     if (queue.sends.length * this.#queues.size < this.#count) return;
-    const wait_ms_max = this.#is_overloaded ? WAIT_MS_MAX.overload : burst_ms;
+    const wait_ms_max = this.#state === 'overload' ? WAIT_MS_MAX.overload : burst_ms;
     for (let left = refusals_max; left > 0; left -= 1) {
       const oldest = queue.sends[0];
       if (oldest === undefined || now_ms - oldest.arrived_ms <= wait_ms_max) return;
@@ -107,11 +134,11 @@ export class SendBacklog {
     }
   }
 
-  /** Call this after each change of a queue. */
+  /** Updates whether a queue may start a send, and asks for a turn for each waiting send. Call it after each change. */
   #schedule(queue: QueueBacklog): void {
     const { name, sends, running } = queue;
     if (sends.length === 0 && running === 0) this.#queues.delete(name);
-    if (sends.length === 0 || (this.#is_overloaded && running >= RUNNING_MAX)) {
+    if (sends.length === 0 || (this.#state === 'overload' && running >= RUNNING_MAX)) {
       this.#ready.delete(queue);
       return;
     }
@@ -125,6 +152,7 @@ export class SendBacklog {
     if (queue === undefined) return;
     const send = this.#takeOldest(queue);
     queue.running += 1;
+    // The queue goes to the end of the order.
     this.#ready.delete(queue);
     this.#schedule(queue);
     send?.start(() => {
@@ -133,7 +161,7 @@ export class SendBacklog {
     });
   };
 
-  #takeOldest({ sends }: QueueBacklog): HeldSend | undefined {
+  #takeOldest({ sends }: QueueBacklog): BackloggedSend | undefined {
     const send = sends.shift();
     if (send === undefined) return undefined;
     this.#count -= 1;
