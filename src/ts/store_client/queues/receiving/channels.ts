@@ -1,7 +1,7 @@
 /**
  * Divides a subscription's credit among channels: receives that wait at the same time, at least one at each partition.
  * A new message then finds credit at its master, and is leased in the commit that stores it
- * (docs/internals/named-queues.md#channels).
+ * (docs/internals/delivery.md#channels).
  */
 import { setMaxListeners } from 'node:events';
 import { nextRequestId } from '../../../common/stream/stream_versions.js';

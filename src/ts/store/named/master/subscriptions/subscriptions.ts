@@ -1,7 +1,7 @@
 /**
  * This folder holds the subscriptions: workers that wait at a partition's master with credit, which is the number of
  * messages that they can start. The master leases for them in the same Paxos instance as the command that makes a
- * message ready (docs/internals/named-queues.md#subscriptions). None of this is replicated.
+ * message ready (docs/internals/delivery.md#subscriptions). None of this is replicated.
  */
 import { tryPromise } from '../../../../common/promises/try_promise.js';
 import { ignoreFailure } from '../../../../errors.js';
