@@ -1,4 +1,4 @@
-// Builds the native log engine (crates/wal) into native/, unless the addon there is up to date. It uses cargo
+// Builds the addon with the native log engine (crates/) into native/, unless the one there is up to date. It uses cargo
 // alone, so that `npm start` need not install @napi-rs/cli. `npm pack` builds the addon with napi.mjs.
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -9,7 +9,13 @@ import { fileURLToPath } from 'node:url';
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const native = join(root, 'native');
 const RUST_MINIMUM = [1, 88];
-const SOURCES = ['Cargo.toml', 'Cargo.lock', 'crates/wal/Cargo.toml', 'crates/wal/build.rs', 'crates/wal/src'];
+/** The crates in the addon. The first is the shared library, and links the second. */
+const CRATES = ['crates/wal', 'crates/support'];
+const SOURCES = [
+  'Cargo.toml',
+  'Cargo.lock',
+  ...CRATES.flatMap((crate) => [`${crate}/Cargo.toml`, `${crate}/build.rs`, `${crate}/src`]),
+];
 /** The file in native/ that holds the hash of the addon's sources. */
 const STAMP = 'built_from';
 

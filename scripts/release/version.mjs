@@ -8,8 +8,8 @@ const PLACES = {
   'package-lock.json': [/"name": "phxqueue",\s+"version": "/],
   'src/ts/common/copies.ts': [/^export const RELEASE = '/],
   'clients/python/pyproject.toml': [/^version = "/],
-  'crates/wal/Cargo.toml': [/^version = "/],
-  'Cargo.lock': [/^name = "phxqueue-wal"\s+version = "/],
+  'Cargo.toml': [/^version = "/],
+  'Cargo.lock': [/^name = "phxqueue-support"\s+version = "/, /^name = "phxqueue-wal"\s+version = "/],
   'deploy/helm/phxqueue/Chart.yaml': [/^version: "?/, /^appVersion: "?/],
   // A test checks that this edit equals a new rendering of the chart.
   'deploy/kubernetes/phxqueue.yaml': [/image: \S+\/phxqueue:/],

@@ -53,7 +53,7 @@ export async function cargo(part, env) {
     console.log(`skipped the Rust tests: ${reason}`);
     return [];
   }
-  // The Node.js binding is excluded: it has no Rust tests, and its dependencies compile more slowly than the engine.
+  // The Node.js bindings are excluded: they have no Rust tests, and their dependencies compile more slowly than the rest.
   const args = ['test', '--locked', '--quiet', '--workspace', '--no-default-features', '--', '--exact'];
   if (part === 'quick') args.push(...LONG_RUST_TESTS.flatMap((name) => ['--skip', name]));
   if (part === 'long') args.push(...LONG_RUST_TESTS);

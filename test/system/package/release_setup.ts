@@ -12,7 +12,7 @@ export const VERSION = '12.34.56';
 
 const COPIED = [
   ...['.gitignore', 'LICENSE', 'scripts', 'deploy', 'package.json', 'package-lock.json', 'Cargo.lock'],
-  ...['crates/wal/Cargo.toml', 'clients/python/pyproject.toml', 'src/ts/common/copies.ts'],
+  ...['Cargo.toml', 'clients/python/pyproject.toml', 'src/ts/common/copies.ts'],
 ];
 
 /** Each build gives other bytes, as a real one may. They end with the further flags. */

@@ -34,9 +34,9 @@ testWith(['git'], 'a release sets the version everywhere, writes checksums, and 
   const checkout = new FakeCheckout(t);
   const cwd = (await checkout.release([VERSION]).succeeded()).stdout.trim();
   t.deepEqual(checkout.git('grep', '--count', '--fixed-strings', VERSION, ':!scripts').split('\n'), [
-    'Cargo.lock:1',
+    'Cargo.lock:2',
+    'Cargo.toml:1',
     'clients/python/pyproject.toml:1',
-    'crates/wal/Cargo.toml:1',
     'deploy/helm/phxqueue/Chart.yaml:2',
     'deploy/kubernetes/phxqueue.yaml:1',
     'package-lock.json:2',
