@@ -5,7 +5,6 @@
 //! modules here mirror the ones there. `engine` is the way in, `node` the addon around it.
 #![deny(unsafe_code)]
 
-pub mod add_request;
 mod batch_buffers;
 mod contents;
 pub mod engine;
@@ -36,20 +35,5 @@ mod writer;
 #[cfg_attr(test, allow(dead_code))]
 mod node;
 #[cfg(feature = "node")]
-#[allow(unsafe_code)]
-#[cfg_attr(test, allow(dead_code))]
-mod node_accept;
-#[cfg(feature = "node")]
-#[allow(unsafe_code)]
-#[cfg_attr(test, allow(dead_code))]
-mod node_add;
-#[cfg(feature = "node")]
 #[cfg_attr(test, allow(dead_code))]
 mod node_append;
-#[cfg(feature = "node")]
-#[cfg_attr(test, allow(dead_code))]
-mod node_checksum;
-#[cfg(feature = "node")]
-#[allow(unsafe_code)]
-#[cfg_attr(test, allow(dead_code))]
-mod node_memory;

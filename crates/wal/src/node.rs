@@ -6,10 +6,10 @@ use crate::error::{ErrorCode, LogError};
 use crate::files::RealFiles;
 use crate::format::Identity;
 use crate::node_append::Gathered;
-use crate::node_memory::give_large_blocks_back;
 use napi::bindgen_prelude::*;
 use napi::threadsafe_function::{ThreadsafeFunction, ThreadsafeFunctionCallMode};
 use napi_derive::napi;
+use phxqueue_support::give_large_blocks_back;
 use std::path::PathBuf;
 use std::sync::Arc;
 
