@@ -53,7 +53,7 @@ const EXCEPTIONS: Readonly<Record<string, string>> = {
  */
 const SUBFOLDERS: Readonly<Record<string, string>> = {
   'common/diagnostics': 'text',
-  'common/net': 'diagnostics files throttling time',
+  'common/net': 'addon diagnostics files throttling time',
   'common/options': 'text time',
   'common/queue_api': 'options text',
   'common/stream': 'encoding queue_api',

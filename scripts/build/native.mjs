@@ -96,7 +96,7 @@ export function installAddon(library, stamp) {
   writeFileSync(join(native, STAMP), stamp);
 }
 
-/** Returns the name of a platform's addon in native/. `addonPlatform` in src/ts/wal/native_binding.ts chooses one. */
+/** Returns the name of a platform's addon in native/. `addonPlatform` in src/ts/common/addon/loader.ts chooses one. */
 export function addonFile(platform) {
   return `phxqueue-wal.${platform}.node`;
 }

@@ -1,7 +1,7 @@
 /** Both log engines open the data folders that release 0.1.0 wrote, without losing anything. */
 
 import test from 'ava';
-import { loadNative } from '../../src/ts/wal/native_binding.js';
+import { loadNative } from '../../src/ts/common/addon/loader.js';
 import { CURRENT, Deployment, startAll, untilAll } from './deployment.js';
 import {
   FENCES,

@@ -1,4 +1,6 @@
 /** Replays the Paxos groups of an old cluster in memory, and turns their states into checkpoints for a new one. */
+
+import { crc32 } from '../common/addon/checksum.js';
 import { FEATURE_LEVEL_MAX } from '../common/queue_api/feature_levels.js';
 import { PhxError } from '../errors.js';
 import { LockStateMachine } from '../lock/state_machine.js';
@@ -14,7 +16,6 @@ import { StoreRenewal } from '../store/backup/renewal.js';
 import { TwoCutMachine } from '../store/backup/two_cuts.js';
 import type { GroupState } from '../store/state/group_state.js';
 import { StoreStateMachine } from '../store/state/state_machine.js';
-import { crc32 } from '../wal/format/checksum.js';
 import { PAUSED_FILE } from './paused_list.js';
 import { counterRaiser, type Target } from './target.js';
 

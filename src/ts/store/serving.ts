@@ -1,5 +1,6 @@
 import { performance } from 'node:perf_hooks';
 import { getHeapStatistics } from 'node:v8';
+import { loadNative } from '../common/addon/loader.js';
 import type { Logger } from '../common/diagnostics/logger.js';
 import { diskSpace } from '../common/files/disk.js';
 import { PROCESS_ENVIRONMENT } from '../common/time/environment.js';
@@ -13,7 +14,6 @@ import type { Running, Serving } from '../replica/replica_server.js';
 import { RpcClient } from '../rpc/client/client.js';
 import type { StoreTarget } from '../store_client/operator/status.js';
 import type { OwnStore } from '../store_client/queues/connection/direct_calls.js';
-import { loadNative } from '../wal/native_binding.js';
 import type { MembersService } from './admin/members.js';
 import type { StoreConfiguration } from './config/configuration.js';
 import { serveKeyRequests } from './keys/key_recovery.js';

@@ -1,5 +1,5 @@
+import { fromNativeError } from '../common/addon/loader.js';
 import { assert, PhxError } from '../errors.js';
-import { fromNativeError } from './native_binding.js';
 import type { AppendDone } from './portable/append_queue.js';
 
 interface Pending {

@@ -1,8 +1,9 @@
 /** Chooses the implementation of the write-ahead log: `native` (a Rust addon) or `portable` (TypeScript). */
+
+import { loadNative } from '../common/addon/loader.js';
 import type { LogEngine, LogOptions } from './engine.js';
 import { needsLinkToLock } from './folder_lock.js';
 import { openNative } from './native.js';
-import { loadNative } from './native_binding.js';
 import { openPortable } from './portable.js';
 
 /** `auto` selects the native engine if the addon loads and can lock the folder, and the portable engine otherwise. */

@@ -4,11 +4,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
+import { loadNative } from '../../../src/ts/common/addon/loader.js';
 import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { canonicalHost, formatAddress, isLoopback, parseAddress } from '../../../src/ts/common/net/address.js';
 import { Listener, type ListenerOptions } from '../../../src/ts/common/net/listener.js';
 import { readSocket } from '../../../src/ts/common/net/socket_reader.js';
-import { loadNative } from '../../../src/ts/wal/native_binding.js';
 import { RawConnection } from '../../support/raw_connection.js';
 
 /** Starts a listener whose handlers answer a line with their protocol and that line. */

@@ -129,4 +129,7 @@ export const MOVES: Moves = {
   'src/ts/store_client/queues/store_outages.ts': 'src/ts/store_client/queues/connection/store_outages.ts',
   'src/ts/store_client/queues/subscription.ts': 'src/ts/store_client/queues/receiving/subscription.ts',
   'src/ts/store_client/queues/workflow_client.ts': 'src/ts/store_client/queues/workflows/workflow_client.ts',
+  'src/ts/wal/format/checksum.ts': 'src/ts/common/addon/checksum.ts',
+  'src/ts/wal/generated/addon.ts': 'src/ts/common/addon/generated/addon.ts',
+  'src/ts/wal/native_binding.ts': 'src/ts/common/addon/loader.ts',
 };

@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import test from 'ava';
+import { loadNative } from '../../../src/ts/common/addon/loader.js';
 import { viewOf } from '../../../src/ts/common/encoding/data_view.js';
 import { itemChecksum } from '../../../src/ts/store/shared/item_checksum.js';
-import { loadNative } from '../../../src/ts/wal/native_binding.js';
 
 const native = loadNative();
 

@@ -1,10 +1,10 @@
 // Checks that the committed declarations of the addon match the Rust sources.
 import { readFileSync } from 'node:fs';
 import test from 'ava';
-import { loadNative } from '../../../src/ts/wal/native_binding.js';
+import { loadNative } from '../../../src/ts/common/addon/loader.js';
 
 const native = loadNative();
-const declarations = readFileSync('src/ts/wal/generated/addon.ts', 'utf8');
+const declarations = readFileSync('src/ts/common/addon/generated/addon.ts', 'utf8');
 const declared = (pattern: RegExp): string[] => [...declarations.matchAll(pattern)].map(([, name = '']) => name).sort();
 
 if ('binding' in native) {

@@ -4,7 +4,7 @@
  */
 import { closeSync, readSync, writeSync } from 'node:fs';
 import { type Server, Socket } from 'node:net';
-import { loadNative, type NativeBinding } from '../../wal/native_binding.js';
+import { loadNative, type NativeBinding } from '../addon/loader.js';
 
 /** The most sockets that a listener should make in one turn. Each takes about a tenth of a millisecond. */
 export const SOCKETS_PER_TURN_MAX = 32;

@@ -4,8 +4,8 @@
  * of the group itself points to the chunks, and writing that record commits the checkpoint.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { crc32 } from '../../common/addon/checksum.js';
 import { assert, PhxError } from '../../errors.js';
-import { crc32 } from '../../wal/format/checksum.js';
 
 /** Slot of the state record that commits a checkpoint. */
 export const SLOT_CHECKPOINT = 2;

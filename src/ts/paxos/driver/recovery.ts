@@ -1,6 +1,6 @@
+import { crc32 } from '../../common/addon/checksum.js';
 import { assert } from '../../errors.js';
 import type { LogEngine } from '../../wal/engine.js';
-import { crc32 } from '../../wal/format/checksum.js';
 import type { LogRepair } from '../../wal/repair/log_repair.js';
 import { Checkpointer, type CheckpointOptions } from '../checkpoint/checkpointer.js';
 import { CheckpointStore } from '../checkpoint/store.js';

@@ -4,9 +4,9 @@
  * Neither side sets timers: the caller passes the time to `tick`.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { crc32 } from '../../common/addon/checksum.js';
 import type { Logger } from '../../common/diagnostics/logger.js';
 import { PhxError } from '../../errors.js';
-import { crc32 } from '../../wal/format/checksum.js';
 import { type CheckpointHead, payloadBytes, payloadOf, sameCheckpoint } from '../checkpoint/format.js';
 import type { CheckpointPin, CheckpointStore } from '../checkpoint/store.js';
 import { replicaNumberOf } from '../core/member_ids.js';

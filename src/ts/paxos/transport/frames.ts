@@ -2,9 +2,10 @@
  * Framing for peer connections. A frame is a u32 payload length, a u32 CRC-32 of the payload (both little-endian) and
  * the payload.
  */
+
+import { crc32 } from '../../common/addon/checksum.js';
 import { readU32, writeU32 } from '../../common/encoding/little_endian.js';
 import { assert, PhxError } from '../../errors.js';
-import { crc32 } from '../../wal/format/checksum.js';
 
 /** The size of the length and checksum fields. */
 export const FRAME_HEAD_BYTES = 8;

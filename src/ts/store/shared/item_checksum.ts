@@ -4,7 +4,7 @@
  * (docs/internals/optimisations.md). Four 32-bit accumulators consume four bytes each in turn. Every step is a
  * bijection of its accumulator, so a change within one 4-byte word always changes the checksum.
  */
-import { nativeInUse } from '../../wal/native_binding.js';
+import { nativeInUse } from '../../common/addon/loader.js';
 
 /** From this size on, the addon computes the same checksum faster. */
 const NATIVE_BYTES_MIN = 2048;

@@ -1,6 +1,6 @@
 // Checks that the committed declarations of the addon match the Rust sources.
 import test from 'ava';
-import { loadNative } from '../../../../src/ts/wal/native_binding.js';
+import { loadNative } from '../../../../src/ts/common/addon/loader.js';
 import { Run } from '../../../support/processes.js';
 
 const COMPILE_MS_MAX = 1_200_000;

@@ -2,9 +2,10 @@
  * Validates the envelope and every item of an Add before it is proposed. The native and the TypeScript checker return
  * the same results; the native one takes about a tenth of the time.
  */
+
+import { loadNative } from '../../../common/addon/loader.js';
 import { PhxError } from '../../../errors.js';
 import { ItemScan, scanAddRequest } from '../../../protocol/add_request.js';
-import { loadNative } from '../../../wal/native_binding.js';
 
 /** The destination of an Add, and a summary of its items. */
 export interface AddCheck {

@@ -1,5 +1,5 @@
 // Generated from crates/wal by @napi-rs/cli. Do not edit; run: npm run build:addon
-import type { NativeCommitted } from '../native_binding.js';
+import type { NativeCommitted } from '../loader.js';
 
 export declare class NativeLog {
   recovery(): NativeRecovery

@@ -5,8 +5,8 @@
 
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { IS_WINDOWS } from '../common/platform.js';
-import { errorMessage, PhxError } from '../errors.js';
+import { errorMessage, PhxError } from '../../errors.js';
+import { IS_WINDOWS } from '../platform.js';
 import type * as Addon from './generated/addon.js';
 
 /** Entries packed into one buffer; `places` holds instance, start and length of each body. */

@@ -1,7 +1,7 @@
 // Tests the two memory-management functions of the Rust addon.
 import { execFileSync } from 'node:child_process';
 import test from 'ava';
-import { loadNative } from '../../../src/ts/wal/native_binding.js';
+import { loadNative } from '../../../src/ts/common/addon/loader.js';
 import { collect } from '../../support/collector.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 
@@ -41,7 +41,7 @@ glibc_test('giveMemoryBack returns fragmented free memory to the OS', async (t) 
 
 native_test('beginCollection starts an incremental collection that finishes by itself', (t) => {
   const program = `
-    import { loadNative } from '${new URL('../../../src/ts/wal/native_binding.js', import.meta.url)}';
+    import { loadNative } from '${new URL('../../../src/ts/common/addon/loader.js', import.meta.url)}';
     const { binding } = loadNative();
     const waiting = setTimeout(() => console.log('never collected'), ${TEST_TIMEOUT_MS});
     globalThis.registry = new FinalizationRegistry(() => clearTimeout(waiting));

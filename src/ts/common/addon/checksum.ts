@@ -1,6 +1,6 @@
 /** zlib's CRC-32, used for peer frames, the checksum chain of chosen values, and checkpoints. */
 import { crc32 as portableCrc32 } from 'node:zlib';
-import { nativeInUse } from '../native_binding.js';
+import { nativeInUse } from './loader.js';
 
 /** From this size on, the Rust addon is faster than zlib, by up to seven times. */
 const NATIVE_BYTES_MIN = 512;

@@ -1,6 +1,6 @@
 import { crc32 as zlibCrc32 } from 'node:zlib';
 import test from 'ava';
-import { crc32 } from '../../../src/ts/wal/format/checksum.js';
+import { crc32 } from '../../../src/ts/common/addon/checksum.js';
 import { nativeAvailable } from '../../../src/ts/wal/open.js';
 import { fc } from '../../support/seeded.js';
 

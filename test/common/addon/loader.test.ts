@@ -1,5 +1,5 @@
 import test from 'ava';
-import { addonPlatform } from '../../src/ts/wal/native_binding.js';
+import { addonPlatform } from '../../../src/ts/common/addon/loader.js';
 
 test('the loader chooses the addon by the C library that the process has mapped', (t) => {
   const suffixFor = (path: string): string =>
