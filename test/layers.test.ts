@@ -35,12 +35,8 @@ const SUBSYSTEMS: Readonly<Record<string, string>> = {
   console: '',
 };
 
-/**
- * Single files that may import one more subsystem. Listeners accept connections through the addon, a consumer
- * enqueues only to retry, and a store may host a gateway.
- */
+/** Single files that may import one more subsystem. A consumer enqueues only to retry, and a store may host a gateway. */
 const EXCEPTIONS: Readonly<Record<string, string>> = {
-  'common/net/accepted_connection.ts': 'wal',
   'console/api_types.ts': 'gateway',
   'consumer/retry/retry.ts': 'producer',
   'consumer/runtime.ts': 'producer',
@@ -239,6 +235,17 @@ test('the modules that the console shares with the server import nothing but eac
   const reachable = new Set([...shared, 'common/queue_api/feature_levels.ts']);
   t.deepEqual(
     IMPORTS.filter(({ from, to }) => reachable.has(from) && !reachable.has(to ?? '')),
+    [],
+  );
+});
+
+test('the entry points of the client package do not reach the addon, not even through types', (t) => {
+  const reached = new Set(['client.ts', 'opentelemetry.ts', 'postgres.ts']);
+  // The loop also visits the files that it adds.
+  for (const file of reached) for (const { from, to } of LOCAL_IMPORTS) if (from === file) reached.add(to);
+  t.true(reached.size > 50, 'the imports were found');
+  t.deepEqual(
+    LOCAL_IMPORTS.filter(({ from, to }) => reached.has(from) && to.startsWith('common/addon/')),
     [],
   );
 });

@@ -13,7 +13,7 @@ const OUTPUT = join(root, 'target', 'napi');
 /** The declarations are committed, so that a machine without Rust can check types. */
 const DECLARATIONS = join(root, 'src', 'ts', 'common', 'addon', 'generated', 'addon.ts');
 /** The signature of `openLog` in Rust refers to `NativeCommitted` by name. */
-const HEADER = `// Generated from crates/wal by @napi-rs/cli. Do not edit; run: npm run build:addon
+const HEADER = `// Generated from crates/ by @napi-rs/cli. Do not edit; run: npm run build:addon
 import type { NativeCommitted } from '../loader.js';
 
 `;

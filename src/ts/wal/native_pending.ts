@@ -1,5 +1,5 @@
-import { fromNativeError } from '../common/addon/loader.js';
 import { assert, PhxError } from '../errors.js';
+import { fromNativeError } from './native_binding.js';
 import type { AppendDone } from './portable/append_queue.js';
 
 interface Pending {
@@ -42,7 +42,7 @@ export class PendingAppends {
     });
   }
 
-  /** The addon calls this after each commit. `NativeCommitted` in native_binding.ts describes the arguments. */
+  /** The addon calls this after each commit. `NativeCommitted` in common/addon/loader.ts describes the arguments. */
   readonly committed = (
     appends: number,
     settled: number,

@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
-import { fromNativeError } from '../../../src/ts/common/addon/loader.js';
+import { fromNativeError } from '../../../src/ts/wal/native_binding.js';
 import { nativeAvailable, openLog } from '../../../src/ts/wal/open.js';
 import { like } from '../../support/like.js';
 import { engines, identity, open, temporaryFolder } from '../../wal/fixture.js';

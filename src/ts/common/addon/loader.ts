@@ -1,28 +1,17 @@
 /**
- * Loads the Rust addon (crates/wal/src/node.rs), whose interface generated/addon.ts declares. The addon's errors carry
- * their code at the start of the message: `LOG_LOCKED: ...`.
+ * Loads the Rust addon, whose exports generated/addon.ts declares. It is one file, which contains the log (crates/wal) and
+ * a few other functions for servers (crates/support). Servers work without it, and the SDK never loads it.
  */
 
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { errorMessage, PhxError } from '../../errors.js';
+import { errorMessage } from '../../errors.js';
 import { IS_WINDOWS } from '../platform.js';
 import type * as Addon from './generated/addon.js';
 
-/** Entries packed into one buffer; `places` holds instance, start and length of each body. */
-export type NativeEntries = Addon.NativeEntries;
-
-/**
- * An open log in the addon. Only the methods that return a promise wait for the disk.
- *
- * `readRange` and `readPart` return the bytes synchronously if they are few and cached. Their `places` argument then
- * receives the number of entries, followed by the instance, start and length of each. Otherwise they return a promise.
- */
-export type NativeLog = Addon.NativeLog;
-
 /**
  * Called by the addon after each commit, with the number of completed appends, the number of answered `settle` calls,
- * and `lowOnSpace` if it changed. A `failure` fails all remaining appends.
+ * and `lowOnSpace` if it changed. A `failure` fails all remaining appends. The generated declarations import this type.
  */
 export type NativeCommitted = (
   appends: number,
@@ -98,28 +87,4 @@ function describeLoadError(error: unknown, platform: string): string {
   if (missing)
     return `the native addon is not built for ${platform} (install Rust 1.88 or newer and run npm run build)`;
   return `the native addon cannot be loaded: ${errorMessage(error).split('\n')[0] ?? ''}`;
-}
-
-const CODED_MESSAGE = /^(LOG_[A-Z]+|SIZE_TOO_LARGE|PROPOSE_FAST_REJECT): (.*)$/s;
-
-/** Converts an error of the addon into a PhxError. An error without a known code is a bug and is returned unchanged. */
-export function fromNativeError(error: unknown): unknown {
-  const match = error instanceof Error ? CODED_MESSAGE.exec(error.message) : null;
-  const message = match?.[2] ?? '';
-  switch (match?.[1]) {
-    case 'LOG_LOCKED':
-    case 'LOG_IDENTITY':
-    case 'LOG_CORRUPT':
-    case 'LOG_FORMAT':
-    case 'LOG_POISONED':
-    case 'LOG_IO':
-    case 'LOG_CLOSED':
-    case 'SIZE_TOO_LARGE':
-      return new PhxError(match[1], message, { cause: error });
-    case 'PROPOSE_FAST_REJECT':
-    case 'LOG_FULL':
-      return new PhxError(match[1], message, { retryable: true, cause: error });
-    default:
-      return error;
-  }
 }

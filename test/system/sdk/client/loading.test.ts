@@ -111,7 +111,7 @@ test.serial('import loads no server code and no addon, and using the SDK changes
   t.true(scripts.some((path) => path.endsWith('/sdk/working/worker.js')));
   // The package also exports the diagnostics channels of the servers, which are only names.
   const server =
-    /src\/ts\/(?:store|paxos|lock|scheduler|wal|replica|gateway|serve|cli|ops|rpc\/server)\/(?!events\.js)/;
+    /src\/ts\/(?:store|paxos|lock|scheduler|wal|replica|gateway|serve|cli|ops|rpc\/server|common\/addon)\/(?!events\.js)/;
   t.deepEqual(
     scripts.filter((path) => server.test(path) || /fastify|pino|opentelemetry|\/native\//.test(path)),
     [],
