@@ -32,7 +32,7 @@ mkdirSync(destination, { recursive: true });
 packChart();
 output('pip', ['wheel', '--quiet', '--no-deps', '--wheel-dir', destination, './clients/python']);
 for (const kind of ['client', 'prebuilt']) {
-  output(process.execPath, [`scripts/pack_${kind}.mjs`, '--pack-destination', destination, ...flagsOf({ repository })]);
+  output(process.execPath, [`scripts/pack/${kind}.mjs`, '--pack-destination', destination, ...flagsOf({ repository })]);
 }
 writeChecksums(destination, version);
 console.log(destination);

@@ -42,7 +42,7 @@ export function newProject(t: ExecutionContext, name: string): string {
 
 /** Packs the checkout as it is built, and returns the path of the tarball in `folder`, or for a release the folder. */
 export async function packInto(folder: string, kind: 'client' | 'release'): Promise<string> {
-  const args = [`scripts/pack_${kind}.mjs`, '--pack-destination', folder];
+  const args = [`scripts/pack/${kind}.mjs`, '--pack-destination', folder];
   return (await new Run(process.execPath, args, { env: BUILD_ENV }).succeeded()).stdout.trim();
 }
 
