@@ -1,5 +1,5 @@
 /** The names and numbers of workflows that stores and their clients share. */
-import type { Init, JournalEntry, StepRequest } from '../messages.js';
+import type { JournalEntry } from '../messages.js';
 import { checkArgument, QueueError } from './errors.js';
 import { checkKey, STEP_VALUE_BYTES_MAX, UNREAD_SIGNALS_MAX } from './limits.js';
 
@@ -43,14 +43,6 @@ export const WAITING_FOR: ReadonlyMap<number, WaitKind> = new Map([
 /** Whether a request of this kind may suspend its message. */
 export function isWait(kind: number): boolean {
   return kind !== StepKind.run && kind !== StepKind.spawn && kind !== StepKind.invoke;
-}
-
-/** Whether a request has a field that needs the feature `workflow_control`. An older store would ignore it. */
-export function needsControl(request: Init<StepRequest>): boolean {
-  const { kind = StepKind.run, generation, catches_abort, until_ms, awaited, pending, start_only, outer } = request;
-  const has_field =
-    generation || catches_abort || until_ms || awaited?.length || pending?.length || start_only || outer;
-  return kind > StepKind.join || Boolean(has_field);
 }
 
 /** The fields of a `JournalEntry` that hold a value. */

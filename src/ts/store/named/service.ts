@@ -22,6 +22,7 @@ import {
   decodeSend,
   decodeSendInTurns,
 } from '../../protocol/queues/many_headers.js';
+import { highestNeed, METHOD_NEEDS } from '../../protocol/queues/method_needs.js';
 import {
   type MethodEntry,
   QUEUE_METHODS,
@@ -41,10 +42,11 @@ import type {
   MasterSubscription,
   OwnStore,
 } from '../../store_client/queues/connection/direct_calls.js';
-import { RefusalError } from './context.js';
+import { type QueueContext, RefusalError } from './context.js';
 import { reserveReply } from './master/methods/reply_room.js';
 import { checkRequestSize, DECODED_HEADER_BYTES } from './master/methods/request_size.js';
 import type { NamedQueues } from './named_queues.js';
+import { CATALOG_GROUP } from './replicated/catalog/feature.js';
 
 /** The largest body of a Send request. It has space for the largest item of a pub, as a forwarded dead letter. */
 export const SEND_BODY_BYTES_MAX = 18 * 1024 * 1024;
@@ -211,6 +213,7 @@ export class QueueService {
     const { lists_messages, carries_messages }: MethodEntry = QUEUE_METHODS[method];
     const { context, handlers } = this.#queues;
     const target = context.checkTarget(request.target);
+    checkNeeds(context, method, target, request);
     if (!lists_messages && !(carries_messages && size > SMALL_SEND_BYTES_MAX)) {
       return handlers[method](target, request, caller);
     }
@@ -224,9 +227,24 @@ export class QueueService {
   }
 }
 
+/** Throws unless the Paxos group that serves a request has the features that `QUEUE_METHODS` declares for it. */
+function checkNeeds(context: QueueContext, method: QueueMethod, target: QueueTarget, request: object): void {
+  const served_by = METHOD_NEEDS.get(method)?.[0]?.served_by;
+  if (served_by === undefined) return;
+  const paxos_group = served_by === 'catalog' ? CATALOG_GROUP : context.paxosGroupOf(target);
+  const need = highestNeed(method, request, 'master', context.options.log.featureLevel(paxos_group));
+  if (need === undefined) return;
+  // A follower may not have applied the newest level yet, and a partition may have moved to a store with a higher one.
+  // So the errors that send the caller elsewhere come first.
+  context.checkMaster(paxos_group);
+  if (served_by === 'partition') context.partition(target);
+  context.checkFeature(paxos_group, need);
+}
+
 /** Like `checkRequestSize`, for a request that was never encoded. */
 function carriedBytes({ messages = [], sends = [], settlement }: Partial<SendRequest & SettleRequest>): number {
-  let [bytes, header_count] = [0, 0];
+  let bytes = 0;
+  let header_count = 0;
   for (const message of messages) {
     header_count += countHeaders(message);
     if (message instanceof CheckedRecord) bytes += message.encoded.length;

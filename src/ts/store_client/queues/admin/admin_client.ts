@@ -84,19 +84,15 @@ export class AdminClient {
     { only_skipped, new_keys }: ReplayMode = {},
   ): Promise<number> {
     checkInteger('since_ms', since_ms, 0);
-    // An older store would replay all messages.
-    if (only_skipped) await this.#connection.levels.check('replay_of_skipped', options);
-    if (new_keys) await this.checkNewKeys(queue, options);
-    return this.#count(queue, group, options, (partition) =>
-      this.#connection.callPartition('ReplayGroup', partition, { since_ms, only_skipped, new_keys }, options),
-    );
-  }
-
-  /** Throws QueueError unless a replay or a redrive of a queue may have `new_keys`, which an older store would ignore. */
-  async checkNewKeys(name: string, options?: CallOptions): Promise<void> {
-    const queue = await this.#catalog.getQueue(name, options);
-    await this.#connection.levels.check('new_keys', options, queue.partitions);
-    checkRenewable(queue);
+    const fields = { since_ms, only_skipped, new_keys };
+    return this.#catalog.withGroup(queue, group, options, async (target) => {
+      await this.#connection.levels.checkRequest('ReplayGroup', fields, options, target.queue.partitions);
+      // The settings of a cached entry may be stale.
+      if (new_keys) checkRenewable(await this.#catalog.getQueue(queue, options));
+      return changeEachPartition(target.queue, (index) =>
+        this.#connection.callPartition('ReplayGroup', { index, ...target }, fields, options),
+      );
+    });
   }
 
   /**
@@ -125,11 +121,8 @@ export class AdminClient {
       const { queue } = target;
       // The items of a pub are spread by other rules.
       const only_index = queue.pub_id === 0 ? partitionOfKey(queue, tenant || key) : undefined;
-      await this.#connection.levels.check(
-        { feature: 'lanes', subject: 'purging a tenant or a key' },
-        options,
-        queue.partitions.filter((_, at) => at === (only_index ?? at)),
-      );
+      if (only_index === undefined)
+        await this.#connection.levels.checkRequest('PurgeMatching', { tenant, key }, options, queue.partitions);
       const step = async (index: number, range = { from: 0, before: 0 }): Promise<ChangeStep<typeof range>> => {
         const fields = { tenant, key, ...range };
         const reply = await this.#connection.callPartition('PurgeMatching', { index, ...target }, fields, options);

@@ -2,9 +2,10 @@
 import type { QueueEntry, Removal } from '../../../protocol/messages.js';
 import { QueueError } from '../../../protocol/queues/errors.js';
 import { parseMessageId } from '../../../protocol/queues/ids.js';
+import { checkRenewable } from '../../../protocol/queues/new_keys.js';
 import { settingsOf } from '../../../protocol/queues/settings.js';
 import type { CallOptions } from '../connection/connection.js';
-import { type DeadLetterFilter, FROM_STEP } from '../inspecting/status_client.js';
+import type { DeadLetterFilter } from '../inspecting/status_client.js';
 import type { QueueClient } from '../queue_client.js';
 
 /** Selects dead letters. Without `ids` and `reason` it selects all, and without `group` those of every group. */
@@ -25,10 +26,11 @@ export async function removeDeadLetters(
   request: DeadLetterRemoval,
   options: CallOptions,
 ): Promise<number> {
-  const { action, ids } = request;
+  const { action, ids, from_step, new_keys } = request;
   const queue = await client.catalog.getQueue(name);
-  if (request.from_step !== undefined) await client.levels.check(FROM_STEP, options, queue.partitions);
-  if (request.new_keys) await client.admin.checkNewKeys(name, options);
+  // Every method that this change may call needs the same features for these two fields.
+  await client.levels.checkRequest('RedriveMessages', { from_step, new_keys }, options, queue.partitions);
+  if (new_keys) checkRenewable(queue);
   const { dead_letter_queue } = settingsOf(queue);
   const returns =
     action === 'redrive' && dead_letter_queue !== '' && (await client.levels.has('returns', {}, queue.partitions));

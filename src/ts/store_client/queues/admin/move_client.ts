@@ -22,7 +22,6 @@ export class MoveClient {
 
   /** Resolves to the unfinished moves that the request concerns, once the catalog has recorded them. */
   async start(request: ArgumentsOf<'StartMoves'>, options: CallOptions = {}): Promise<MovesResponse> {
-    await this.#connection.levels.check('moves', options, [await this.#connection.findCatalog(options)]);
     return this.#connection.callCatalog('StartMoves', request, options);
   }
 
@@ -63,7 +62,6 @@ export class MoveClient {
 
   /** Cancels a move. With `force`, the move ends even if one of its stores does not answer. */
   async cancel(id: number, force: boolean, options: CallOptions = {}): Promise<void> {
-    await this.#connection.levels.check('moves', options, [await this.#connection.findCatalog(options)]);
     await this.#connection.callCatalog('CancelMove', { id, force }, options);
   }
 
@@ -73,7 +71,6 @@ export class MoveClient {
     force: boolean,
     options: CallOptions = {},
   ): Promise<CancelMoveResponse> {
-    await this.#connection.levels.check('moves', options, [await this.#connection.findCatalog(options)]);
     const request = ids === 'all' ? { all: true, force } : { ids, force };
     return this.#connection.callCatalog('CancelMoves', request, options);
   }

@@ -90,7 +90,6 @@ export class RestoreClient {
 
   /** Stores the latest report of the relay of an outbox. */
   async report(id: string, report: Init<RelayReport>, options: CallOptions = {}): Promise<void> {
-    await this.#connection.levels.check('relay_reports', options, [await this.#connection.findCatalog(options)]);
     await this.#connection.callCatalog('ReportRelay', { id, report }, options);
   }
 

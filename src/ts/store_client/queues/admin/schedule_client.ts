@@ -84,7 +84,8 @@ export class ScheduleClient {
   ): Promise<{ partition: PartitionTarget; reply: ScheduleResponse }> {
     return this.#withQueue(queue, options, async (entry) => {
       const partition = { queue: entry, index: partitionOfKey(entry, fields.name) };
-      await this.#connection.levels.check('schedules', options, entry.partitions);
+      // A run may send its message to any partition of the queue.
+      await this.#connection.levels.checkRequest(method, fields, options, entry.partitions);
       return { partition, reply: await this.#connection.callPartition(method, partition, fields, options) };
     });
   }

@@ -74,7 +74,7 @@ export class TestingClient {
   /** Ends the waits of a queue that are pending now, and resolves to their number. */
   async skipWaits(name: string, options?: CallOptions): Promise<number> {
     const queue = await this.#catalog.getQueue(name, options);
-    await this.#connection.levels.check('skipped_waits', options, queue.partitions);
+    await this.#connection.levels.checkRequest('SkipWaits', {}, options, queue.partitions);
     // No wait ends before all are listed, so the list has none that the end of another one has caused.
     const lists = await this.#listWaits(queue, options);
     return changeEachPartition<{ step: number; from: number }>(queue, async (index, progress) => {

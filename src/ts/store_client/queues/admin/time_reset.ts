@@ -24,7 +24,6 @@ export async function resetTime(connection: QueueConnection, options: CallOption
 }
 
 async function resetStore(connection: QueueConnection, store_id: number, options: CallOptions): Promise<StoreReset> {
-  await connection.levels.check('time_resets', options, [{ store_id }]);
   const first = await resetPaxosGroup(connection, store_id, 0, options);
   const others = Array.from({ length: first.paxos_groups - 1 }, (_, index) =>
     resetPaxosGroup(connection, store_id, index + 1, options),

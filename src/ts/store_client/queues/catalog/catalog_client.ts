@@ -214,8 +214,6 @@ export class CatalogClient {
     const { overrides, removed = [], start } = update;
     checkName('queue', queue);
     checkOverrides(overrides);
-    // An older store would ignore the new fields, and remove the other overrides.
-    await this.#connection.levels.check('group_updates', options, [await this.#connection.findCatalog(options ?? {})]);
     const request = {
       queue,
       keeps_overrides: true,
@@ -238,11 +236,6 @@ export class CatalogClient {
     request: ArgumentsOf<'SetPush'> & { readonly queue: string },
     options?: CallOptions,
   ): Promise<PushResponse> {
-    if (request.keeps_headers) {
-      await this.#connection.levels.check('kept_push_headers', options, [
-        await this.#connection.findCatalog(options ?? {}),
-      ]);
-    }
     const reply = await this.#connection.callCatalog('SetPush', request, options);
     this.#cache.delete(request.queue);
     return reply;

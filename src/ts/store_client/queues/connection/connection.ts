@@ -4,6 +4,7 @@ import { type Addr, decode, encode, type Init, type QueueEntry, type QueueTarget
 import { LateAttemptError } from '../../../protocol/queues/change_stamp.js';
 import { checkArgument, hasReason, isKnownReason, QueueError } from '../../../protocol/queues/errors.js';
 import { encodeSend } from '../../../protocol/queues/many_headers.js';
+import { highestNeed } from '../../../protocol/queues/method_needs.js';
 import {
   type ArgumentsOf,
   type MethodEntry,
@@ -110,6 +111,11 @@ export interface ConnectionOptions {
   readonly direct?: DirectCalls | undefined;
   readonly topology: () => Topology;
   readonly environment: Environment;
+  /**
+   * Set if the caller is itself a store. It leaves the check of a request's features to the master that it calls. Asking
+   * for the level first would make forwarding and moves depend on the master of the other store's first Paxos group too.
+   */
+  readonly is_store?: boolean;
 }
 
 /** The default of `CallOptions.timeout_ms`. */
@@ -145,9 +151,11 @@ export class QueueConnection {
   /** The store that holds the catalog, once it is known. A catalog never moves. */
   #catalog_store: number | null = null;
   readonly #outages: StoreOutages;
+  readonly #is_store: boolean;
   #is_closed = false;
 
-  constructor({ rpc, direct, topology, environment }: ConnectionOptions) {
+  constructor({ rpc, direct, topology, environment, is_store = false }: ConnectionOptions) {
+    this.#is_store = is_store;
     this.#direct = direct;
     this.environment = environment;
     this.topology = topology;
@@ -383,6 +391,10 @@ export class QueueConnection {
     const { environment } = this;
     const { timeout_ms = TIMEOUT_MS, signal, caller, needs_outcome = false, patience_ms = timeout_ms } = options;
     checkArgument(timeout_ms >= 0, 'timeout_ms must be a number of at least 0');
+    // An older master would ignore a field that it does not know, so the client refuses the request itself.
+    const need = this.#is_store ? undefined : highestNeed(method, fields as object, 'client');
+    if (need !== undefined && !this.levels.knows(need.feature, [first_target]))
+      await this.levels.check(need, { timeout_ms, signal, caller, change: options.change }, [first_target]);
     const entry: MethodEntry = QUEUE_METHODS[method];
     const change = entry.kind === 'change' ? (options.change ?? this.#newChange()) : undefined;
     const until_ms = options.change?.until_ms ?? Infinity;

@@ -8,6 +8,8 @@ import {
 } from '../../../common/queue_api/feature_levels.js';
 import type { ListQueuesResponse } from '../../../protocol/messages.js';
 import { QueueError } from '../../../protocol/queues/errors.js';
+import { highestNeed } from '../../../protocol/queues/method_needs.js';
+import type { ArgumentsOf, QueueMethod } from '../../../protocol/queues/methods.js';
 import type { CallOptions, Topology } from './connection.js';
 
 type Stores = readonly { readonly store_id: number }[];
@@ -44,6 +46,21 @@ export class StoreLevels {
   async check(use: LeveledFeature | FeatureUse, options?: CallOptions, stores?: Stores): Promise<void> {
     const found = await this.#firstWithout(useOf(use).feature, options, stores);
     if (found !== undefined) throw new QueueError('upgrade_required', upgradeRequiredMessage(useOf(use), found));
+  }
+
+  /**
+   * Rejects with `upgrade_required` unless the stores have the features that `QUEUE_METHODS` declares for a request. A
+   * call checks only its own store. An operation that changes several partitions therefore checks all their stores
+   * first, so that it changes none if one store is too old.
+   */
+  async checkRequest<Method extends QueueMethod>(
+    method: Method,
+    fields: ArgumentsOf<Method>,
+    options: CallOptions | undefined,
+    stores: Stores,
+  ): Promise<void> {
+    const need = highestNeed(method, fields as object, 'client');
+    if (need !== undefined) await this.check(need, options, stores);
   }
 
   async #firstWithout(

@@ -20,8 +20,6 @@ export async function readFinishedPage(
 ): Promise<MessagePage> {
   const { key, tenant, outcome, contains, kind, after = '' } = options;
   checkArgument(/^(?:\d{1,15}-\d{1,4}-\d{1,16})?$/.test(after), 'after must be the next of an earlier page', 'after');
-  await connection.levels.check(contains ? 'search' : 'finished_messages', options, queue.partitions);
-  if (kind) await connection.levels.check('kind_listings', options, queue.partitions);
   const descending = options.order === 'desc';
   const step = descending ? -1 : 1;
   const compare = (one: Place, other: Place): number =>

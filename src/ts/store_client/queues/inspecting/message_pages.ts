@@ -102,15 +102,6 @@ export async function readPage(
 ): Promise<MessagePage> {
   const { state = 'ready', key, tenant, reason, waiting_step, contains, kind, after = '' } = options;
   checkArgument(/^(?:\d{1,4}-\d{1,16})?$/.test(after), 'after must be the next of an earlier page', 'after');
-  if (contains) await connection.levels.check('search', options, queue.partitions);
-  if (kind) await connection.levels.check('kind_listings', options, queue.partitions);
-  if (tenant || reason)
-    await connection.levels.check(
-      { feature: 'errors', subject: 'selecting by tenant or by error' },
-      options,
-      queue.partitions,
-    );
-  if (waiting_step) await connection.levels.check('step_listings', options, queue.partitions);
   const messages: MessagePage['messages'] = [];
   let [index = 0, position = 0] = after.split('-').map(Number);
   let bytes = 0;

@@ -24,9 +24,6 @@ export const REPLY_MS = 3_000;
 /** A redrive waits for the dead letters that are moving to the `dead_letter_queue`, until none has moved for this long. */
 const MOVING_WAIT_MS = 3_000;
 
-/** The feature that a redrive from a step needs, in the queue and in its dead-letter queue. */
-export const FROM_STEP = { feature: 'workflow_control', subject: 'from_step' } as const;
-
 /** Names a message: by its id, or by the `dedup_id`, key and tenant with which it was sent. */
 export type MessageSelector = string | { readonly dedup_id: string; readonly key?: string; readonly tenant?: string };
 
@@ -94,11 +91,6 @@ export class StatusClient {
     return this.#catalog.withGroup(name, options.group, options, async ({ queue, group_id }) => {
       const { index, fields } = locate(queue, which);
       const { steps_since_ms, changed_from } = options;
-      await this.#connection.levels.check(
-        { feature: 'status', subject: 'waiting for an outcome' },
-        options,
-        queue.partitions.slice(index, index + 1),
-      );
       const backoff = new Backoff(WAIT_BACKOFF, () => environment.random() / 2 ** 48);
       for (let wait_ms = options.wait_ms; wait_ms > 0; wait_ms = Math.floor(until_ms - environment.monotonic_ms())) {
         // The connection's own retries would each wait for the whole time again.
@@ -128,11 +120,6 @@ export class StatusClient {
   reschedule(name: string, id: string, { group, ...time }: NewTime, options?: CallOptions): Promise<number> {
     const run = async (queue: QueueEntry, group_id: number): Promise<number> => {
       const { index, id: number } = requireId(queue, id);
-      await this.#connection.levels.check(
-        time.waiting_step ? 'guarded_reschedule' : 'rescheduling',
-        options,
-        queue.partitions.slice(index, index + 1),
-      );
       const partition = { queue, index, group_id };
       return (await this.#connection.callPartition('RescheduleMessage', partition, { id: number, ...time }, options))
         .count;
@@ -151,7 +138,6 @@ export class StatusClient {
   ): Promise<FoundMessage & { readonly abort_applied: boolean }> {
     const run = async (queue: QueueEntry, group_id: number) => {
       const { index, id: number } = requireId(queue, id);
-      await this.#connection.levels.check('aborts', options, queue.partitions.slice(index, index + 1));
       const fields = { id: number, reason: cutText(reason, REASON_BYTES_MAX), force };
       const reply = await this.#connection.callPartition('AbortMessage', { queue, index, group_id }, fields, options);
       const found = await this.#toFound(queue, index, reply, options);
@@ -166,7 +152,6 @@ export class StatusClient {
   /** Reads the names of a group's workers. */
   listWorkers(name: string, group: string, options?: CallOptions): Promise<string[]> {
     return this.#catalog.withGroup(name, group, options, async (target) => {
-      await this.#connection.levels.check('worker_listing', options, target.queue.partitions.slice(0, 1));
       return (await this.#connection.callPartition('ListWorkers', { index: 0, ...target }, {}, options)).workers;
     });
   }
@@ -180,11 +165,7 @@ export class StatusClient {
     options?: CallOptions,
   ): Promise<number> {
     checkBatch(texts?.length ?? 0);
-    await this.#connection.levels.check(
-      { feature: 'errors', subject: 'selecting dead letters by their error' },
-      options,
-      partitions,
-    );
+    await this.#connection.levels.checkRequest('RemoveMatchingDead', { from_step, new_keys }, options, partitions);
     return this.#catalog.withGroup(name, group, options, (target) => {
       const addresses = texts?.flatMap((text) => parseMessageId(target.queue, text) ?? []);
       return changeEachPartition<ScanProgress>(target.queue, async (index, progress) => {
@@ -239,8 +220,7 @@ export class StatusClient {
     for (const group of groups) await this.#catalog.withGroup(origin.name, group, options, async () => undefined);
     if (ids?.length === 0) return 0;
     const queue = await this.#catalog.getQueue(dead_letter_queue, options);
-    await this.#connection.levels.check(from_step ? FROM_STEP : 'returns', options, queue.partitions);
-    if (new_keys) await this.#connection.levels.check('new_keys', options, queue.partitions);
+    await this.#connection.levels.checkRequest('ReturnMessages', { from_step, new_keys }, options, queue.partitions);
     const have_moved = await this.#awaitMoves(origin, groups, options);
     // The store needs only what identifies the queue's messages.
     const fields = {
@@ -264,7 +244,8 @@ export class StatusClient {
   /** Resolves to whether the dead letters that the groups had at the call have left them in time. */
   async #awaitMoves(queue: QueueEntry, groups: readonly string[], options: CallOptions | undefined): Promise<boolean> {
     const { environment } = this.#connection;
-    let [moved, until_ms] = [-1, 0];
+    let moved = -1;
+    let until_ms = 0;
     let wanted: number | undefined;
     for (;;) {
       const counts = (await readStats(this.#connection, queue, options)).groups.filter(({ name }) =>
@@ -276,21 +257,16 @@ export class StatusClient {
       const moving = sum('dead') - sum('history_lost');
       const gone = sum('dead_lettered') - moving;
       if (moving === 0 || gone >= wanted) return true;
-      if (gone > moved) [moved, until_ms] = [gone, environment.monotonic_ms() + MOVING_WAIT_MS];
-      else if (environment.monotonic_ms() >= until_ms) return false;
+      if (gone > moved) {
+        moved = gone;
+        until_ms = environment.monotonic_ms() + MOVING_WAIT_MS;
+      } else if (environment.monotonic_ms() >= until_ms) return false;
       await sleep(environment, PAUSE_MS);
     }
   }
 
   async #find(queue: QueueEntry, which: MessageSelector, options: FindOptions | undefined): Promise<FoundMessage> {
     const { index, fields } = locate(queue, which);
-    if (typeof which !== 'string') {
-      await this.#connection.levels.check(
-        { feature: 'status', subject: 'finding a message by its dedup_id' },
-        options,
-        queue.partitions.slice(index, index + 1),
-      );
-    }
     return this.#toFound(
       queue,
       index,

@@ -81,7 +81,8 @@ export class SourceClient {
     options?: CallOptions,
   ): Promise<SendResult[]> {
     const { id, first_sequence, previous_sequence, outbox, rows } = source;
-    await this.#checkSequence(queue, source, options);
+    checkSequence(queue, source);
+    await this.#connection.levels.checkRequest('Send', { durable_source: { id, outbox } }, options, queue.partitions);
     if (messages.length === 0) return [];
     const feature = newestFeatureOf(messages);
     if (feature !== undefined) await this.#connection.levels.check(feature, options, queue.partitions);
@@ -131,7 +132,8 @@ export class SourceClient {
       options?.checkQueue?.(queue);
       checkArgument(outbox !== undefined, 'aborts and signals need an outbox', 'outbox');
       checkInteger('the number of controls', controls.length, 1, CONTROLS_MAX);
-      await this.#checkSequence(queue, source, options);
+      checkSequence(queue, source);
+      await this.#connection.levels.checkRequest('SendControls', {}, options, queue.partitions);
       const parts = splitControls(queue, controls, first_sequence);
       const numbers = { id, outbox, previous_sequence, last_sequence: first_sequence + controls.length - 1 };
       const replies = await eachPartition(queue, (index) => {
@@ -161,7 +163,8 @@ export class SourceClient {
   /** Makes all partitions forget a source. */
   delete(name: string, id: string, options?: CallOptions): Promise<void> {
     return this.#catalog.withQueue(name, options, async (queue) => {
-      await this.#check(queue, id, options);
+      checkSource(queue, id);
+      await this.#connection.levels.checkRequest('DeleteSource', { id }, options, queue.partitions);
       await changeEachPartition(queue, (index) =>
         this.#connection.callPartition('DeleteSource', { queue, index }, { id }, options),
       );
@@ -169,7 +172,7 @@ export class SourceClient {
   }
 
   async #read(queue: QueueEntry, id: string | undefined, options?: CallOptions): Promise<SourceState[]> {
-    await this.#check(queue, id, options);
+    checkSource(queue, id);
     const states = new Map<string, SourceState>();
     await eachPartition(queue, async (index) => {
       const { sources } = await this.#connection.callPartition('ListSources', { queue, index }, { id }, options);
@@ -181,26 +184,23 @@ export class SourceClient {
     });
     return [...states.values()].sort((one, other) => (one.id < other.id ? -1 : 1));
   }
+}
 
-  async #checkSequence(queue: QueueEntry, source: SourceSequence, options?: CallOptions): Promise<void> {
-    const { id, first_sequence, previous_sequence, outbox } = source;
-    await this.#check(queue, id, options);
-    checkInteger('source.first_sequence', first_sequence, 1, 2 ** 52);
-    checkInteger('source.previous_sequence', previous_sequence ?? 0, 0, first_sequence - 1);
-    if (outbox === undefined) return;
-    checkKey('source.outbox', outbox);
-    checkArgument(previous_sequence !== undefined, 'source.outbox needs previous_sequence', 'source.previous_sequence');
-    const problem = `the id of an outbox's source must begin with "${OUTBOX_SOURCE_PREFIX}"`;
-    checkArgument(id.startsWith(OUTBOX_SOURCE_PREFIX), problem, 'source.id');
-    await this.#connection.levels.check('source_controls', options, queue.partitions);
-  }
+function checkSequence(queue: QueueEntry, { id, first_sequence, previous_sequence, outbox }: SourceSequence): void {
+  checkSource(queue, id);
+  checkInteger('source.first_sequence', first_sequence, 1, 2 ** 52);
+  checkInteger('source.previous_sequence', previous_sequence ?? 0, 0, first_sequence - 1);
+  if (outbox === undefined) return;
+  checkKey('source.outbox', outbox);
+  checkArgument(previous_sequence !== undefined, 'source.outbox needs previous_sequence', 'source.previous_sequence');
+  const problem = `the id of an outbox's source must begin with "${OUTBOX_SOURCE_PREFIX}"`;
+  checkArgument(id.startsWith(OUTBOX_SOURCE_PREFIX), problem, 'source.id');
+}
 
-  async #check({ name, pub_id, partitions }: QueueEntry, id: string | undefined, options?: CallOptions): Promise<void> {
-    if (pub_id !== 0) throw new QueueError('defined_in_files', `"${name}" is a pub, which has no sources`);
-    checkArgument(id !== '', 'source.id must not be empty', 'source.id');
-    checkKey('source.id', id ?? '');
-    await this.#connection.levels.check('sources', options, partitions);
-  }
+function checkSource({ name, pub_id }: QueueEntry, id: string | undefined): void {
+  if (pub_id !== 0) throw new QueueError('defined_in_files', `"${name}" is a pub, which has no sources`);
+  checkArgument(id !== '', 'source.id must not be empty', 'source.id');
+  checkKey('source.id', id ?? '');
 }
 
 /** Gives the results of an outbox's rows their verdicts, and names the original of each duplicate. */

@@ -57,7 +57,7 @@ export class WaitingSendClient {
     checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
     checkArgument(/^(?:\d{1,4}-\d{1,16})?$/.test(after), 'after must be the next of an earlier page', 'after');
     const queue = await this.#catalog.getQueue(name, options);
-    const count = (await this.#mayHaveSends(queue, options)) ? queue.partitions.length : 0;
+    const count = mayHaveSends(queue) ? queue.partitions.length : 0;
     let [index = 0, number = 0] = after.split('-').map(Number);
     for (; index < count; index += 1, number = 0) {
       const request = { queue: target, after: number, limit };
@@ -81,7 +81,8 @@ export class WaitingSendClient {
     const texts = all ? [] : selection.ids;
     checkBatch(texts.length);
     const queue = await this.#catalog.getQueue(name, options);
-    if (!(await this.#mayHaveSends(queue, options))) return 0;
+    await this.#connection.levels.checkRequest('DropWaitingSends', {}, options, queue.partitions);
+    if (!mayHaveSends(queue)) return 0;
     const addresses = texts.flatMap(
       (text) => (text.startsWith(ID_PREFIX) && parseMessageId(queue, text.slice(ID_PREFIX.length))) || [],
     );
@@ -92,10 +93,9 @@ export class WaitingSendClient {
       return this.#connection.callPartition('DropWaitingSends', { queue, index }, request, options);
     });
   }
+}
 
-  /** A pub without lease groups has no partition that could hold a send. Throws QueueError below feature level 3. */
-  async #mayHaveSends({ queue_uid, partitions }: QueueEntry, options: CallOptions | undefined): Promise<boolean> {
-    await this.#connection.levels.check('follow_ups', options, partitions);
-    return queue_uid !== 0;
-  }
+/** A pub without lease groups has no partition that could hold a send. */
+function mayHaveSends({ queue_uid }: QueueEntry): boolean {
+  return queue_uid !== 0;
 }

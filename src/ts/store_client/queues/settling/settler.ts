@@ -259,6 +259,7 @@ export class Settler {
     action: Action,
     options: PartOptions = {},
   ): Promise<SettleResults> {
+    // These refusals fail the whole request, before any partition has settled its part.
     if (action.hold) await this.#connection.levels.check('holds', options, queue.partitions);
     const has_results = options.results?.some((result) => result !== undefined) === true;
     if (has_results || (action.action === SettleAction.RELEASE && action.duration_ms !== undefined)) {
@@ -298,7 +299,7 @@ export class Settler {
 
   /** Settles one part, and writes its failures into `results`. */
   async #call(part: Part, action: Action, options: PartOptions, results: SettleResults): Promise<void> {
-    const { queue, index, positions, ids, leases, sends, refused_by_client } = part;
+    const { queue, positions, ids, leases, sends, refused_by_client } = part;
     const has_sends = sends.length + refused_by_client.length > 0;
     const call = (deadlines: number[] | undefined): Promise<SettleResponse> => {
       const settlement = { ids, leases, deadlines, ...action };
@@ -308,8 +309,6 @@ export class Settler {
       return this.#connection.callPartition('Settle', part, fields, options);
     };
     try {
-      if (has_sends)
-        await this.#connection.levels.check('follow_ups', options, queue.partitions.slice(index, index + 1));
       const { if_deadline } = options;
       let reply = await call(if_deadline ? ids.map(() => if_deadline) : undefined);
       // The store shortens a lease only if the request names the lease's current deadline.

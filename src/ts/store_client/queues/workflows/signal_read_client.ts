@@ -39,7 +39,6 @@ export class SignalReadClient {
     checkEntry(name, value, SIGNAL_VALUE_BYTES_MAX);
     return this.#catalog.withQueue(queue_name, options, async (queue) => {
       const { index, fields } = locate(queue, which);
-      await this.#checkLevel(queue, index, options);
       const request = { name, value, signal_id, until_read: true, ...fields };
       const reply = await this.#connection.callPartition('SignalMessage', { queue, index }, request, options);
       if (reply.is_late) throw new QueueError('message_finished', 'the signal is late: the wait for it has ended');
@@ -59,7 +58,6 @@ export class SignalReadClient {
     const leftMs = (): number => Math.max(0, Math.floor(until_ms - environment.monotonic_ms()));
     return this.#catalog.withQueue(queue_name, options, async (queue): Promise<SignalProgress> => {
       const { index, id } = requireId(queue, message_id);
-      await this.#checkLevel(queue, index, options);
       const backoff = new Backoff(WAIT_BACKOFF, () => environment.random() / 2 ** 48);
       for (let ticket: SignalTicket = { id, name_hash, id_hash, reads }; ; ) {
         const request = { ticket, wait_ms: leftMs() };
@@ -77,10 +75,6 @@ export class SignalReadClient {
         }
       }
     });
-  }
-
-  #checkLevel({ partitions }: QueueEntry, index: number, options: CallOptions | undefined): Promise<void> {
-    return this.#connection.levels.check('signal_reads', options, partitions.slice(index, index + 1));
   }
 }
 

@@ -1,5 +1,4 @@
 import { KEY_BYTES_MAX } from '../../../common/queue_api/api_limits.js';
-import type { LeveledFeature } from '../../../common/queue_api/feature_levels.js';
 import { cutText } from '../../../common/text/error_text.js';
 import {
   type ChildOutcome,
@@ -16,7 +15,7 @@ import { checkMessage } from '../../../protocol/queues/message.js';
 import type { ArgumentsOf } from '../../../protocol/queues/methods.js';
 import { kindOfRecord } from '../../../protocol/queues/record_kind.js';
 import { DEFAULT_GROUP } from '../../../protocol/queues/settings.js';
-import { AfterFailure, ChildState, checkEntry, needsControl, StepKind } from '../../../protocol/queues/workflows.js';
+import { AfterFailure, ChildState, checkEntry, StepKind } from '../../../protocol/queues/workflows.js';
 import { type CatalogClient, leaseGroup } from '../catalog/catalog_client.js';
 import type { CallOptions, QueueConnection } from '../connection/connection.js';
 import { PAGE_SIZE } from '../inspecting/message_pages.js';
@@ -160,7 +159,6 @@ export class WorkflowClient {
   async fail(queue: string, failure: StepFailure, options?: CallOptions): Promise<StepResponse> {
     const { name, value, attempt, delay_ms, before, outer, after, kind = 'run', aborted: is_abort } = failure;
     const { partition, fields } = await this.#leaseOf(queue, failure, options);
-    await this.#checkLevel(partition, 'workflow_control', options);
     const request = {
       name,
       value,
@@ -189,7 +187,6 @@ export class WorkflowClient {
     const { value = '', sends: messages = [] } = continuation;
     checkEntry('carried', value);
     const { partition, fields } = await this.#leaseOf(queue, continuation, options);
-    await this.#checkLevel(partition, 'workflow_control', options);
     const first_number = this.#connection.environment.random() % 2 ** 32;
     const [sends] = await bindSends(this.#connection, this.#catalog, [messages], first_number, options);
     if (sends instanceof QueueError) throw sends;
@@ -222,14 +219,11 @@ export class WorkflowClient {
         throw hasReason(refusal, 'invalid_argument') ? error : refusal;
       });
     }
+    // The parent's store forwards the children later, so the stores of their queue need the features too.
     await this.#connection.levels.check('workflows', options, target.partitions);
     const { body_digests = [] } = part;
-    if (body_digests.length > 0) await this.#checkLevel(lease.partition, 'body_digests', options);
     const waits_if_dead = part.on_dead_child === 'wait';
-    if (waits_if_dead) {
-      await this.#checkLevel(lease.partition, 'dead_children', options);
-      await this.#connection.levels.check('dead_children', options, target.partitions);
-    }
+    if (waits_if_dead) await this.#connection.levels.check('dead_children', options, target.partitions);
     const seed = BigInt(this.#connection.environment.random());
     const sends = messages.map((each, at) => toForwarded(target, partitionOf(target, each, seed, at), each));
     return store({ first_index, child_group_id, shares_details, waits_if_dead, sends, body_digests });
@@ -245,7 +239,6 @@ export class WorkflowClient {
     checkEntry(name, value, SIGNAL_VALUE_BYTES_MAX);
     return this.#catalog.withQueue(queue_name, options, async (queue) => {
       const { index, fields } = locate(queue, which);
-      await this.#checkLevel({ queue, index }, signal_id ? 'signal_queues' : 'workflows', options);
       const request = { name, value, signal_id, ...fields };
       const reply = await this.#connection.callPartition('SignalMessage', { queue, index }, request, options);
       return { duplicate: reply.count === 0, late: reply.is_late };
@@ -285,8 +278,6 @@ export class WorkflowClient {
   ): Promise<ChildPage> {
     return this.#catalog.withGroup(name, group, options, async (target) => {
       const { index, id } = requireId(target.queue, text);
-      await this.#checkLevel({ index, ...target }, rest.spawn ? 'workflow_control' : 'workflows', options);
-      if (rest.dead) await this.#checkLevel({ index, ...target }, 'dead_children', options);
       const page = await this.#connection.callPartition(
         'ListChildren',
         { index, ...target },
@@ -319,22 +310,12 @@ export class WorkflowClient {
     return { partition: { queue, index, group_id }, fields };
   }
 
-  async #step(
+  #step(
     { partition, fields }: HeldLease,
     step: ArgumentsOf<'RecordStep'>,
     options: CallOptions | undefined,
   ): Promise<StepResponse> {
-    const request = Object.assign(step, fields);
-    await this.#checkLevel(partition, needsControl(request) ? 'workflow_control' : 'workflows', options);
-    return this.#connection.callPartition('RecordStep', partition, request, options);
-  }
-
-  #checkLevel(
-    { queue, index }: { readonly queue: QueueEntry; readonly index: number },
-    feature: LeveledFeature,
-    options: CallOptions | undefined,
-  ): Promise<void> {
-    return this.#connection.levels.check(feature, options, queue.partitions.slice(index, index + 1));
+    return this.#connection.callPartition('RecordStep', partition, Object.assign(step, fields), options);
   }
 }
 

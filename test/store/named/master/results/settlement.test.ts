@@ -49,12 +49,6 @@ test('only an ack replicates results', async (t) => {
   t.deepEqual(details(RELEASE, RESULT), {});
 });
 
-test('at level 2, a result and a postponement are refused', async (t) => {
-  const { details } = await start(t, 2);
-  t.throws(() => details(ACK, RESULT), { message: /a result needs feature level 3/ });
-  t.throws(() => details(RELEASE, { duration_ms: 1 }), { message: /postponing a message needs feature level 3/ });
-});
-
 test('at level 2, a release without a time and a nack with one are accepted', async (t) => {
   const { details } = await start(t, 2);
   for (const duration_ms of [-1, 0]) t.notThrows(() => details(RELEASE, { duration_ms }));

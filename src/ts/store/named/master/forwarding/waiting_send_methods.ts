@@ -62,7 +62,6 @@ export async function proposeAckWithSends(
   checkArgument(action === SettleAction.ACK, 'only an ack can send messages');
   checkSends(request, ids.length, context.now(paxos_group).wall_ms);
   checkBatch(request.refused_by_client.length);
-  context.checkFeature(paxos_group, 'follow_ups');
   let sends = sendsOfEachAck(request);
   if (needsFollowUpIds(context.partition(target), request.sends)) {
     const follow_ups = sends.map((each, at) => ({ id: ids[at] ?? 0, sends: each }));
@@ -119,8 +118,6 @@ export function waitingSendMethods(
       for (const number of numbers) checkInteger('each number', number, 1);
       if (queue !== '') checkName('queue', queue);
       const partition = context.partition(target);
-      const paxos_group = context.paxosGroupOf(target);
-      context.checkFeature(paxos_group, 'follow_ups');
       const name = `drop sends ${partition.queue.name} ${partition.index}`;
       const { earlier, record } = admitInPartition(context, partition, { stamp: change, name });
       if (earlier !== undefined) return { count: countOf(earlier) };

@@ -57,7 +57,7 @@ export async function listMessages(
   if (state === 'settled') return listFinished(context, reporter, target, request);
   const partition = context.partition(target);
   const group = target.group_id === 0 ? undefined : partition.group(target.group_id);
-  const wait_hash = optionalHash(context, target, 'waiting_step', waiting_step, 'step_listings');
+  const wait_hash = optionalHash('waiting_step', waiting_step);
   const sources =
     wait_hash === 0 ? sourcesOf(partition, group, state, after + 1) : [group?.unsettledFrom(after + 1) ?? []];
   const { scanned_messages_max, searched_dead_max, page_bytes_max } = context.limits;

@@ -15,16 +15,15 @@ interface RenewingRequest {
  * The renewal that a request gives its messages, or 0 without `new_keys`. It comes from the change's id, because a restore
  * would make a counter repeat a number whose keys have been used. Throws QueueError.
  */
-export function renewalFor(context: QueueContext, target: QueueTarget, { new_keys, change }: RenewingRequest): number {
+export function renewalFor({ new_keys, change }: RenewingRequest): number {
   if (!new_keys) return 0;
-  context.checkFeature(context.paxosGroupOf(target), 'new_keys');
   checkArgument(change !== undefined, 'new_keys needs the id of a change', 'new_keys');
   return hashOf(`renewal ${change.id}`) || 1;
 }
 
 /** Like `renewalFor`, for a request to the queue whose messages are renewed, and not to its dead-letter queue. */
 export function ownRenewalFor(context: QueueContext, target: QueueTarget, request: RenewingRequest): number {
-  const renewal = renewalFor(context, target, request);
+  const renewal = renewalFor(request);
   if (renewal !== 0) checkRenewable(context.partition(target).queue);
   return renewal;
 }

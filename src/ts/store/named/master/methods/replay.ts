@@ -25,7 +25,6 @@ export async function replayGroup(
   if (earlier !== undefined) return countOf(earlier);
   const partition = context.partition(target);
   const group = partition.groups.get(target.group_id);
-  if (only_skipped) context.checkFeature(context.paxosGroupOf(target), 'replay_of_skipped');
   const renewal = ownRenewalFor(context, target, { new_keys, change });
   let estimated_count = 0;
   if (group instanceof LaneGroup && (group.filter !== null || only_skipped))

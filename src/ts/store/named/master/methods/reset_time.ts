@@ -29,7 +29,6 @@ export async function resetTime(
 ): Promise<ResetTimeResponse> {
   const paxos_group = context.paxosGroupOf(target);
   context.checkMaster(paxos_group);
-  context.checkFeature(paxos_group, 'time_resets');
   const { earlier, record } = admit(context, paxos_group, { stamp: change, name: 'ResetTime' });
   const { before: set_back_ms, count: late_delays } = earlier ?? (await setBack(context, reader, target, record));
   for (const partition of context.state(paxos_group).serving()) await rewindSchedules(context, partition);

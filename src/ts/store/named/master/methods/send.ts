@@ -83,8 +83,6 @@ export class Sending {
     checkBatch(request.messages.length, bytes);
     const partition = context.partition(target);
     if (partition.queue.pub_id !== 0) throw new QueueError('defined_in_files', 'send to a pub with the Add method');
-    if (request.durable_source !== undefined) context.checkFeature(context.paxosGroupOf(target), 'sources');
-    else if (request.waiting_source !== '') context.checkFeature(context.paxosGroupOf(target), 'follow_ups');
     return partition;
   }
 
@@ -116,7 +114,6 @@ export class Sending {
     const feature = newestFeatureOf(messages);
     if (feature !== undefined) context.checkFeature(paxos_group, feature);
     const is_awaited = waiting_source !== '' && (request.is_awaited || endsMutualWait(partition, request));
-    if (is_awaited) context.checkFeature(paxos_group, 'workflows');
     const states_age = producer_id !== 0n && context.hasFeature(paxos_group, 'producer_shares');
     const command = {
       messages: prepared,

@@ -46,7 +46,7 @@ export class Settling {
     checkInteger('min_delay_ms', settlement.min_duration_ms, 0, DELAY_MS_MAX);
     const partition = this.#context.partition(target);
     const group = partition.group(target.group_id);
-    if (settlement.hold !== '') this.#checkHold(target, group, settlement);
+    if (settlement.hold !== '') this.#checkHold(group, settlement);
     const details = detailsOf(this.#context, target, settlement);
     const has_sends = request.sends.length > 0 || request.refused_by_client.length > 0;
     if (ids.length === 0 && !has_sends) return { applied: [] };
@@ -108,10 +108,9 @@ export class Settling {
     });
   }
 
-  #checkHold(target: QueueTarget, { unsettled }: LeaseGroup, { action, ids, hold }: Settlement): void {
+  #checkHold({ unsettled }: LeaseGroup, { action, ids, hold }: Settlement): void {
     const is_valid = action === SettleAction.RELEASE && HOLD_SCOPES.some((scope) => scope === hold);
     checkArgument(is_valid, 'hold must be "tenant" or "group", and belongs to a release', 'hold');
-    this.#context.checkFeature(this.#context.paxosGroupOf(target), 'holds');
     for (const id of hold === 'tenant' ? ids : []) {
       const delivery = unsettled.get(id);
       const has_tenant = delivery === undefined || tenantOf(delivery.lane) !== 0;

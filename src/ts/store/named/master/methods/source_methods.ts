@@ -1,8 +1,6 @@
 /** The RPC methods of durable sources, other than their sends. */
-import type { QueueTarget } from '../../../../protocol/messages.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
-import type { DurableSources } from '../../replicated/durable_sources.js';
 import type { Handlers } from '../../service.js';
 import { admitInPartition, notesOf, withNotes } from '../change_admission.js';
 import { sendControls } from '../sources/send_controls.js';
@@ -12,21 +10,16 @@ export type SourceMethod = 'ListSources' | 'DeleteSource' | 'SendControls';
 
 /** Builds the handlers of these methods. */
 export function sourceMethods(context: QueueContext, reader: RecordReader): Pick<Handlers, SourceMethod> {
-  const sourcesOf = (target: QueueTarget): DurableSources => {
-    const { durable_sources } = context.partition(target);
-    context.checkFeature(context.paxosGroupOf(target), 'sources');
-    return durable_sources;
-  };
   return {
     SendControls: (target, request) => sendControls(context, reader, target, request),
     ListSources(target, { id: wanted }) {
-      const { sequences } = sourcesOf(target);
+      const { sequences } = context.partition(target).durable_sources;
       const ids = wanted === '' ? [...sequences.keys()] : [wanted].filter((id) => sequences.has(id));
       return { sources: ids.map((id) => ({ id, last_sequence: sequences.get(id) })) };
     },
     async DeleteSource(target, { id, change }) {
-      const { sequences } = sourcesOf(target);
       const partition = context.partition(target);
+      const { sequences } = partition.durable_sources;
       const name = `delete source ${partition.queue.name} ${partition.index} ${id}`;
       const { earlier, record } = admitInPartition(context, partition, { stamp: change, name });
       if (earlier !== undefined) return { count: notesOf(earlier).count ?? earlier.count };

@@ -63,7 +63,6 @@ export async function purgeMatching(
   // The search for delayed messages that have moved continues beyond `before`.
   checkInteger('from', from, 0, before === 0 ? 0 : Number.MAX_SAFE_INTEGER);
   const partition = context.partition(target);
-  context.checkFeature(context.paxosGroupOf(target), { feature: 'lanes', subject: 'purging a tenant or a key' });
   if (before === 0) return { count: 0, from: 1, before: await fixRange(context, target, change) };
   const { earlier, record } = admitForGroup(context, target, change, `purge matching from ${from}`);
   if (earlier !== undefined) return { count: notesOf(earlier).count ?? earlier.count, from: earlier.before, before };

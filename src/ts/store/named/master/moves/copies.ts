@@ -81,7 +81,6 @@ export function isRemovedStore({ options }: QueueContext, store_id: number): boo
 export function checkCopy(context: QueueContext, target: QueueTarget): void {
   const paxos_group = context.paxosGroupOf(target);
   context.checkMaster(paxos_group);
-  context.checkFeature(paxos_group, 'moves');
   context.state(paxos_group).checkCluster(target.cluster_id);
 }
 
@@ -113,6 +112,8 @@ export async function installPlaced(
     const { epoch, starts_empty } = placement;
     checkInteger('epoch', epoch, 1);
     checkCopy(context, target);
+    // Only an install that finds no copy proposes a step of a move, so the method cannot declare this feature.
+    context.checkFeature(context.paxosGroupOf(target), 'moves');
     await context.apply(target, 'move', { step: 'create', epoch, config: starts_empty ? config : undefined });
     if (context.find(target) === undefined) return;
   }

@@ -381,7 +381,6 @@ export class MoveService {
   /** The catalog. Throws unless this replica is its master, and it knows the newest placements. */
   #directory(): Directory {
     const directory = this.#master.directory();
-    this.#context.checkFeature(CATALOG_GROUP, 'moves');
     if (!directory.catalog.moves.is_restored) return directory;
     throw new QueueError('unavailable', 'the catalog was restored, and has not heard from every store yet');
   }

@@ -25,11 +25,11 @@ export class RelayReports {
   readonly handlers: Pick<Handlers, RelayMethod> = {
     ReportRelay: (_target, request) => this.#report(request).then(() => ({})),
     ListRelays: () => {
-      this.#checkServes();
+      this.#context.checkMaster(CATALOG_GROUP);
       return { relays: Array.from(this.#table.values(), (relay) => this.#latest.get(relay.id) ?? relay) };
     },
     ForgetRelay: async (_target, { id, change }) => {
-      this.#checkServes();
+      this.#context.checkMaster(CATALOG_GROUP);
       // A late request is refused. A timely repetition needs no record, because a running relay reports again.
       admit(this.#context, CATALOG_GROUP, { stamp: change, name: `ForgetRelay ${id}` });
       if (this.#table.has(id)) await this.#propose({ forget: id });
@@ -67,7 +67,7 @@ export class RelayReports {
 
   async #report({ id, report }: RelayRequest): Promise<void> {
     checkArgument(RELAY_ID.test(id) && report !== undefined && fitsLimits(report), 'the report is malformed');
-    this.#checkServes();
+    this.#context.checkMaster(CATALOG_GROUP);
     const entry = { id, name: report.name, seen_ms: Math.floor(this.#context.options.environment.wall_ms()) };
     const known = this.#table.get(id);
     if (known === undefined) await this.#add(entry);
@@ -84,11 +84,6 @@ export class RelayReports {
     if (!is_held || this.#table.size < RELAYS_MAX) await this.#propose({ put: entry });
     if (!this.#table.has(entry.id))
       throw new QueueError('no_room', `the held cluster already waits for ${RELAYS_MAX} relays: forget some`);
-  }
-
-  #checkServes(): void {
-    this.#context.checkMaster(CATALOG_GROUP);
-    this.#context.checkFeature(CATALOG_GROUP, 'relay_reports');
   }
 
   async #propose(command: Init<RelayCommand>): Promise<void> {

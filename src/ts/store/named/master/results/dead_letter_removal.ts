@@ -40,7 +40,7 @@ export async function removeDeadLetters(
   checkArgument(!all || ids.length === 0, 'set either ids or all, not both');
   for (const id of ids) checkInteger('each id', id, 1);
   checkInteger('before', request.before, 0);
-  const from_step_hash = optionalHash(context, target, 'from_step', request.from_step);
+  const from_step_hash = optionalHash('from_step', request.from_step);
   const renewal = redrive ? ownRenewalFor(context, target, request) : 0;
   const nameOf = (number: number): string => `${redrive ? 'redrive' : 'drop'} ${number}`;
   const { earlier, record } = admitForGroup(context, target, change, nameOf(step));
@@ -92,7 +92,6 @@ export async function recordRemoval(
   if (dead_letter_queue !== '') checkName('queue', dead_letter_queue);
   checkInteger('count', count, -1);
   const partition = context.partition(target);
-  context.checkFeature(context.paxosGroupOf(target), 'complete_change_records');
   const admit = (moment: 'begin' | 'end'): Admission => {
     const name = `${moment} ${redrive ? 'redrive' : 'drop'} ${partition.queue.name}`;
     return admitInPartition(context, partition, { stamp: change, name });

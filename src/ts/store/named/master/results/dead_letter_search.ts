@@ -67,11 +67,7 @@ export function removeMatchingDead(
   checkBatch(ids.length);
   for (const id of ids) checkInteger('each id', id, 1);
   const group = context.partition(target).group(target.group_id);
-  context.checkFeature(context.paxosGroupOf(target), {
-    feature: 'errors',
-    subject: 'selecting dead letters by their error',
-  });
-  const from_step_hash = optionalHash(context, target, 'from_step', from_step);
+  const from_step_hash = optionalHash('from_step', from_step);
   const renewal = redrive ? ownRenewalFor(context, target, { new_keys, change }) : 0;
   const wanted = new Set(ids);
   return takeStep(context, target, {

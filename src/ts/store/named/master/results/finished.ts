@@ -24,7 +24,6 @@ export async function listFinished(
   const { outcome, limit } = request;
   const partition = context.partition(target);
   const group = target.group_id === 0 ? undefined : partition.group(target.group_id);
-  context.checkFeature(context.paxosGroupOf(target), 'finished_messages');
   const { settings } = partition;
   const isSelected = messageFilter(partition, request);
   const now = context.now(context.paxosGroupOf(target));

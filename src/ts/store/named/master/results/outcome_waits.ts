@@ -88,10 +88,6 @@ export class OutcomeWaits {
     checkInteger('wait_ms', wait_ms, 1, RECEIVE_WAIT_MS_MAX);
     const partition = this.#context.partition(target);
     const group = partition.group(target.group_id);
-    this.#context.checkFeature(this.#context.paxosGroupOf(target), {
-      feature: 'status',
-      subject: 'waiting for an outcome',
-    });
     if (!(group instanceof LaneGroup)) throw new QueueError('unavailable', 'the queue is being upgraded');
     const reports = this.#reporter.reportAll(partition, id);
     if (reports.length === 0) {

@@ -45,7 +45,6 @@ export async function returnMessages(
   const search =
     own_ids.length > 0 ? selectOwn(context, target, own_ids) : searchOrigins(context, reader, target, request);
   const holder = context.partition(target);
-  context.checkFeature(context.paxosGroupOf(target), own_ids.length > 0 ? 'complete_returns' : 'returns');
   const response = await takeStep(context, target, { name: 'return', progress, change, search });
   await forwarder.returnAll(holder).catch((error: unknown) => {
     throw error instanceof QueueError ? new QueueError('unavailable', error.message, true) : error;
@@ -73,8 +72,8 @@ function searchOrigins(
   const { origin: queue, groups, reason } = request;
   checkArgument(queue !== undefined, 'the request needs the queue that the messages came from');
   checkBatch(request.ids.length);
-  const from_step_hash = optionalHash(context, target, 'from_step', request.from_step);
-  const renewal = renewalFor(context, target, request);
+  const from_step_hash = optionalHash('from_step', request.from_step);
+  const renewal = renewalFor(request);
   const ids = new Set(request.ids.map((id) => id.toLowerCase()));
   const matches = (origin: MessageOrigin | undefined): boolean =>
     origin !== undefined &&
@@ -103,7 +102,6 @@ async function proposeReturned(context: QueueContext, target: QueueTarget, reque
   checkBatch(sequences.length);
   checkArgument(source !== '' && sequences.length === request.messages.length, 'each message needs a sequence number');
   const partition = context.partition(target);
-  context.checkFeature(context.paxosGroupOf(target), 'returns');
   // The partition's entry lists only the first of its partitions, but an id may name any of them.
   const queue = { ...partition.queue, partitions: new Array(partition.index + 1) };
   const earlier_renewals = earlierRenewalsOf(context, target, request);
@@ -113,7 +111,6 @@ async function proposeReturned(context: QueueContext, target: QueueTarget, reque
     'the request needs no steps, or one for each message',
   );
   for (const hash of from_step_hashes) checkInteger('the hash of each step', hash, 0);
-  if (from_step_hashes.length > 0) context.checkFeature(context.paxosGroupOf(target), 'workflow_control');
   const keeps_dedup_ids = context.hasFeature(context.paxosGroupOf(target), 'lasting_dedup_ids');
   const keeps_all = context.hasFeature(context.paxosGroupOf(target), 'complete_returns');
   const prepareAt = (message: QueueMessage, at: number): SentMessage => {

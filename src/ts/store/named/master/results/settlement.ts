@@ -21,11 +21,10 @@ const OMITTED_REASON = Buffer.from('the store had no space for the error');
  * Throws QueueError.
  */
 export function detailsOf(context: QueueContext, target: QueueTarget, settlement: Settlement): Init<Settlement> {
-  const { action, ids, notes, results, reason, progress, duration_ms } = settlement;
+  const { action, ids, notes, results, reason, progress } = settlement;
   const paxos_group = context.paxosGroupOf(target);
   checkInteger('the size of the reason', reason.length, 0, ERROR_BYTES_MAX);
   checkInteger('the size of the progress', Buffer.byteLength(progress), 0, PROGRESS_BYTES_MAX);
-  if (action === SettleAction.RELEASE && duration_ms > 0) context.checkFeature(paxos_group, 'postponing');
   if (action === SettleAction.NACK) {
     if (!context.hasFeature(paxos_group, 'errors'))
       return { reason: reason.length === 0 ? DEFAULT_REASON : shortened(reason) };
@@ -41,7 +40,6 @@ export function detailsOf(context: QueueContext, target: QueueTarget, settlement
     ids.length,
     results.reduce((sum, { length }) => sum + length, 0),
   );
-  context.checkFeature(paxos_group, 'results');
   if (hasRoomForDetails(context, target, ids)) return { notes, results };
   return { notes: notes.map((note) => (note === ResultNote.STORED ? ResultNote.NO_SPACE : note)) };
 }

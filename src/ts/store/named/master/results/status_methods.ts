@@ -131,7 +131,6 @@ export class StatusMethods {
     const context = this.#context;
     const partition = context.partition(target);
     checkInteger('id', id, 1);
-    context.checkFeature(context.paxosGroupOf(target), 'aborts');
     const name = `abort ${partition.queue.name} ${partition.index} ${id}`;
     const { earlier, record } = admitInPartition(context, partition, { stamp: change, name });
     const abort = (): Promise<number> => {
@@ -167,8 +166,7 @@ export class StatusMethods {
       `deliver_at must be at most ${DELAY_MS_MAX} ms ahead`,
       'deliver_at',
     );
-    context.checkFeature(paxos_group, 'rescheduling');
-    const name_hash = optionalHash(context, target, 'waiting_step', request.waiting_step, 'guarded_reschedule');
+    const name_hash = optionalHash('waiting_step', request.waiting_step);
     const name = `reschedule ${partition.queue.name} ${partition.index} ${id}`;
     const { earlier, record } = admitInPartition(context, partition, { stamp: change, name });
     const generation = name_hash === 0 ? -1 : request.generation;

@@ -156,9 +156,7 @@ export class ScheduleService {
   ): Admission & { partition: Partition } {
     checkName('schedule', name);
     const partition = this.#context.partition(target);
-    const paxos_group = this.#context.paxosGroupOf(target);
     if (partition.queue.pub_id !== 0) throw new QueueError('defined_in_files', 'only named queues have schedules');
-    this.#context.checkFeature(paxos_group, 'schedules');
     const step = { stamp: change, name: `${operation} schedule ${partition.queue.name} ${name}` };
     return { partition, ...admitInPartition(this.#context, partition, step) };
   }

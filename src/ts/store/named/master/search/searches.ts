@@ -75,8 +75,7 @@ export class Searches {
     checkKey('kind', request.kind);
     checkInteger('through_ms', request.through_ms, 0);
     context.partition(target);
-    context.checkFeature(context.paxosGroupOf(target), 'search');
-    const wait_hash = optionalHash(context, target, 'waiting_step', request.waiting_step, 'step_listings');
+    const wait_hash = optionalHash('waiting_step', request.waiting_step);
     const until_ms = context.options.environment.monotonic_ms() + REQUEST_MS_MAX;
     const { found, bytes, scanned_bytes, end, has_more } = await this.#budget.run(() => {
       if (caller.gone) throw new QueueError('unavailable', 'the caller has left before its search began');

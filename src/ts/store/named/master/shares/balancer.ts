@@ -33,7 +33,7 @@ interface NextRound {
 /** Starts the rounds of balancing for the partitions that this replica leads, and serves the calls of any round. */
 export class ShareBalancer {
   readonly handlers = {
-    GetShare: (target: QueueTarget): ShareStatus => statusOf(this.#partitionOf(target), target.group_id),
+    GetShare: (target: QueueTarget): ShareStatus => statusOf(this.#context.partition(target), target.group_id),
     SetShare: (target: QueueTarget, request: ShareRequest): Promise<ShareStatus> => this.#set(target, request),
   };
   readonly #context: QueueContext;
@@ -167,15 +167,9 @@ export class ShareBalancer {
     checkInteger('round', command.round, 1);
     checkInteger('limit', command.limit, 1);
     checkInteger('share', command.share, 0, command.limit);
-    this.#partitionOf(target);
+    this.#context.partition(target);
     const is_accepted = await this.#context.apply(target, 'share', command);
     return { ...statusOf(this.#context.partition(target), target.group_id), is_refused: !is_accepted };
-  }
-
-  #partitionOf(target: QueueTarget): Partition {
-    const partition = this.#context.partition(target);
-    this.#context.checkFeature(this.#context.paxosGroupOf(target), 'moving_shares');
-    return partition;
   }
 }
 

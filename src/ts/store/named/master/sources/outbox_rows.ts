@@ -36,8 +36,8 @@ const FIRST_SEND: SourceRow = {
 /** Turns a message into its part of a send command. */
 type Prepare = (message: QueueMessage, index: number) => SentMessage;
 
-/** Throws QueueError unless a partition can take the rows of a source that names its outbox. */
-export function checkOutbox(context: QueueContext, partition: Partition, { id, outbox }: DurableSource): void {
+/** Throws QueueError unless a source names its outbox, and has the id of an outbox's source. */
+export function checkOutbox({ id, outbox }: DurableSource): void {
   checkKey('outbox', outbox);
   checkArgument(outbox !== '', 'the source needs an outbox', 'outbox');
   checkArgument(
@@ -45,7 +45,6 @@ export function checkOutbox(context: QueueContext, partition: Partition, { id, o
     `the id of an outbox's source must begin with "${OUTBOX_SOURCE_PREFIX}"`,
     'source.id',
   );
-  context.checkFeature(context.paxosGroupOf(partition), 'source_controls');
 }
 
 /** Extends the preparation of a send that comes from a relay. It returns `prepare` for any other. Throws QueueError. */
@@ -60,7 +59,7 @@ export function withOutboxRows(
     if (!source?.id.startsWith(OUTBOX_SOURCE_PREFIX)) return prepare;
     return (message, index) => Object.assign(prepare(message, index), { outbox_id: indexedIdOf(partition, message) });
   }
-  checkOutbox(context, partition, source);
+  checkOutbox(source);
   checkArgument([0, messages.length].includes(rows.length), 'the request needs no rows, or one for each message');
   const outbox_tag = hashOf(source.outbox);
   const { wall_ms } = context.now(context.paxosGroupOf(partition));

@@ -50,7 +50,7 @@ export async function sendControls(
     source,
     controls.map(({ sequence }) => sequence),
   );
-  checkOutbox(context, context.partition(target), source);
+  checkOutbox(source);
   // This also makes sure that the partition has stored the sends whose messages the controls may name.
   const highest = context.partition(target).durable_sources.admit(source, context.partition(target).queue.name);
   const senders = new Senders(context, reader, target);

@@ -59,7 +59,6 @@ async function skipWaits(
   checkBatch(waits.length);
   for (const { id } of waits) checkInteger('each id', id, 1);
   const partition = context.partition(target);
-  context.checkFeature(context.paxosGroupOf(target), 'skipped_waits');
   const name = `skip waits ${partition.queue.name} ${partition.index} ${step}`;
   const { earlier, record } = admitInPartition(context, partition, { stamp, name });
   if (earlier !== undefined) return { count: countOf(earlier), is_repeated: true, is_last: !notesOf(earlier).next };

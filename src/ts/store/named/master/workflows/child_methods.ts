@@ -127,7 +127,7 @@ export async function listChildren(
   }
   const { journals, spawned } = workflows;
   const { children, spawns } = journals.sections;
-  const spawn_hash = optionalHash(context, target, 'spawn', spawn);
+  const spawn_hash = optionalHash('spawn', spawn);
   const entry = spawn === '' ? undefined : journals.find(journal, spawn_hash);
   checkArgument(spawn === '' || entry !== undefined, 'spawn must name a spawn of this message', 'spawn');
   if (entry?.total === 0) return {};

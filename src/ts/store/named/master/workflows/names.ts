@@ -1,8 +1,5 @@
 /** Turns the names of steps and signals into the hashes by which the replicas know them. */
-import type { LeveledFeature } from '../../../../common/queue_api/feature_levels.js';
-import type { QueueTarget } from '../../../../protocol/messages.js';
 import { checkKey } from '../../../../protocol/queues/limits.js';
-import type { QueueContext } from '../../context.js';
 import { digestOf } from '../../replicated/leases/digests.js';
 
 const CACHED_NAMES_MAX = 1_000;
@@ -35,16 +32,9 @@ export function hashOfStep(name: string): number {
   return hash;
 }
 
-/** The hash of a name in an optional field of a request, or 0 without one. Throws QueueError if the store lacks the field. */
-export function optionalHash(
-  context: QueueContext,
-  target: QueueTarget,
-  field: string,
-  name: string,
-  feature: LeveledFeature = 'workflow_control',
-): number {
+/** The hash of a name in an optional field of a request, or 0 without one. Throws QueueError if the name is invalid. */
+export function optionalHash(field: string, name: string): number {
   if (name === '') return 0;
   checkKey(field, name);
-  context.checkFeature(context.paxosGroupOf(target), { feature, subject: field });
   return hashOf(name);
 }

@@ -33,8 +33,6 @@ export async function signalMessage(
   checkKey('id', signal_id);
   const partition = context.partition(target);
   const paxos_group = context.paxosGroupOf(target);
-  context.checkFeature(paxos_group, signal_id === '' ? 'workflows' : 'signal_queues');
-  if (until_read) context.checkFeature(paxos_group, 'signal_reads');
   // The record comes first, because a `dedup_id` may name another message by the time a repetition arrives.
   const kind = until_read ? 'watched signal' : 'signal';
   const step = `${kind} ${partition.queue.name} ${request.id} ${hashOf(request.dedup_id)} ${name}`;

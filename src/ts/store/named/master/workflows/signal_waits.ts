@@ -35,7 +35,6 @@ export class SignalWaits {
     for (const number of Object.values(ticket)) checkInteger('each number of a ticket', number, 0);
     checkInteger('wait_ms', wait_ms, 0, RECEIVE_WAIT_MS_MAX);
     const partition = context.partition(target);
-    context.checkFeature(context.paxosGroupOf(target), 'signal_reads');
     const signal_reads = partition.control?.workflows?.signal_reads;
     let [state, { reads }] = [stateOfSignal(partition, ticket), ticket];
     if (state === 'pending' && signal_reads !== undefined) {

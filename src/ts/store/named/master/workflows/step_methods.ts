@@ -22,14 +22,7 @@ import {
   PENDING_STEPS_MAX,
   SIGNAL_VALUE_BYTES_MAX,
 } from '../../../../protocol/queues/limits.js';
-import {
-  AfterFailure,
-  checkEntry,
-  checkStepName,
-  isWait,
-  needsControl,
-  StepKind,
-} from '../../../../protocol/queues/workflows.js';
+import { AfterFailure, checkEntry, checkStepName, isWait, StepKind } from '../../../../protocol/queues/workflows.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
@@ -66,10 +59,7 @@ export async function recordStep(
   const command = commandOf(request);
   const partition = context.partition(target);
   const paxos_group = context.paxosGroupOf(target);
-  context.checkFeature(paxos_group, needsControl(request) ? 'workflow_control' : 'workflows');
-  if (request.body_digests.length > 0) context.checkFeature(paxos_group, 'body_digests');
-  if (request.waits_if_dead) context.checkFeature(paxos_group, 'dead_children');
-  command.outer_hash = optionalHash(context, target, 'outer', request.outer);
+  command.outer_hash = optionalHash('outer', request.outer);
   command.start_rank = startRankOf(context, target, request.start_rank);
   if (value !== '' && !context.hasFeature(paxos_group, 'workflow_control'))
     checkEntry(name, value, SIGNAL_VALUE_BYTES_MAX);
@@ -121,13 +111,12 @@ export async function failStep(
   checkArgument(after === AfterFailure.end || (name !== '' && value !== ''), 'a failure needs a name and an error');
   if (name !== '') checkEntry(name, value, SIGNAL_VALUE_BYTES_MAX);
   const partition = context.partition(target);
-  context.checkFeature(context.paxosGroupOf(target), 'workflow_control');
   // biome-ignore format: the fields share lines.
   const command = {
     id, lease, kind, after, attempt, delay_ms, is_abort, generation, catches_abort,
     name_hash: name === '' ? 0 : hashOf(name), record: encode('JournalEntry', { name, value }),
-    before_hash: optionalHash(context, target, 'before', request.before),
-    outer_hash: optionalHash(context, target, 'outer', request.outer),
+    before_hash: optionalHash('before', request.before),
+    outer_hash: optionalHash('outer', request.outer),
     start_rank: startRankOf(context, target, request.start_rank),
   };
   const step = checkFailure(partition.group(target.group_id), command, momentOf(context, target));
@@ -150,7 +139,6 @@ export async function continueAsNew(
   checkEntry('carried', value);
   checkInteger('the number of messages', sends.length, 0, ACK_SENDS_MAX);
   const partition = context.partition(target);
-  context.checkFeature(context.paxosGroupOf(target), 'workflow_control');
   const { wall_ms } = momentOf(context, target);
   checkBatch(
     1,
