@@ -78,7 +78,8 @@ export class TestingClient {
     // No wait ends before all are listed, so the list has none that the end of another one has caused.
     const lists = await this.#listWaits(queue, options);
     return changeEachPartition<{ step: number; from: number }>(queue, async (index, progress) => {
-      const [list = [], { step, from } = { step: 0, from: 0 }] = [lists[index], progress];
+      const list = lists[index] ?? [];
+      const { step, from } = progress ?? { step: 0, from: 0 };
       const waits = list.slice(from, from + WAITS_PER_STEP);
       const request = { waits, step, is_last: from + waits.length === list.length };
       const reply = await this.#connection.callPartition('SkipWaits', { queue, index }, request, options);

@@ -152,7 +152,8 @@ export class CatalogClient {
   }
 
   #lastKnown(local: LocalCatalog, name: string): QueueEntry | undefined {
-    const [cached, own] = [this.cached(name), local.find(name)];
+    const cached = this.cached(name);
+    const own = local.find(name);
     return own === undefined || (cached !== undefined && cached.version >= own.version) ? cached : own;
   }
 

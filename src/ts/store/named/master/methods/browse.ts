@@ -19,7 +19,8 @@ import { optionalHash } from '../workflows/names.js';
 import { messageFilter } from './message_filter.js';
 
 /** Looking for a wait in a journal counts as this many messages, and each entry of the journal as this much of one. */
-const [JOURNAL_COST, ENTRY_COST] = [20, 0.25];
+const JOURNAL_COST = 20;
+const ENTRY_COST = 0.25;
 
 const STATE_OF_DELIVERY: Readonly<Partial<Record<DeliveryState, MessageState>>> = {
   [DeliveryState.WAITING]: 'ready',
@@ -100,7 +101,8 @@ function select(
   const matches: MessageRef[] = [];
   let end = Number.POSITIVE_INFINITY;
   for (const source of sources) {
-    let [scanned, matched] = [0, 0];
+    let scanned = 0;
+    let matched = 0;
     for (const each of source) {
       if (matched === limit || scanned >= scanned_max) {
         end = Math.min(end, each.position);

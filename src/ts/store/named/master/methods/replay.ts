@@ -38,7 +38,8 @@ export async function replayGroup(
 
 /** A long replay with a filter takes many commands, but its first one must record the count for a repeated request. */
 async function estimate(partition: Partition, group: LaneGroup, replayed: PositionSet): Promise<number> {
-  let [count, reads] = [0, 0];
+  let count = 0;
+  let reads = 0;
   for (const position of replayed.from(0)) {
     reads += 1;
     if (reads % READS_PER_CHECK === 0 && !LONG_TASKS.hasTimeLeft()) await LONG_TASKS.pause();

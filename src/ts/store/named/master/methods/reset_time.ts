@@ -68,7 +68,8 @@ async function setBack(
 /** Counts the delayed messages that were sent after a time. They lie in the order of their sends, unless rescheduled. */
 async function delaysSince(reader: RecordReader, { delayed, queue_id }: Partition, time_ms: number): Promise<number> {
   const { table } = delayed;
-  let [low, high] = [0, table.last_position + 1];
+  let low = 0;
+  let high = table.last_position + 1;
   while (low < high && table.count > 0) {
     const middle = Math.floor((low + high) / 2);
     const ref = table.firstFrom(middle);

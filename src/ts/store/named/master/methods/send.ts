@@ -107,7 +107,8 @@ export class Sending {
   }
 
   #store(partition: Partition, request: SendRequest, prepared: SentMessage[]): StoredSend | Promise<StoredSend> {
-    const [context, shares] = [this.#context, this.#shares];
+    const context = this.#context;
+    const shares = this.#shares;
     const { messages, producer_id, settled_below, source, durable_source, waiting_source } = request;
     if (messages.length === 0 && durable_source === undefined) return { ids: [], duplicates: [] };
     const paxos_group = context.paxosGroupOf(partition);

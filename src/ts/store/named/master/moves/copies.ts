@@ -123,7 +123,9 @@ export async function installPlaced(
 /** The status of a copy in this store. */
 export function statusOfCopy(context: QueueContext, id: CopyId): Init<CopyStatus> {
   const state = context.state(context.paxosGroupOf(id));
-  const [partition, placement, arrival] = [context.find(id), state.placements.find(id), state.placements.arrival(id)];
+  const partition = context.find(id);
+  const placement = state.placements.find(id);
+  const arrival = state.placements.arrival(id);
   if (arrival !== undefined) {
     const { count, record_bytes, last } = arrival.records;
     const progress = {
@@ -136,7 +138,8 @@ export function statusOfCopy(context: QueueContext, id: CopyId): Init<CopyStatus
   }
   if (state.isClosed(id.queue_uid)) return { state: 'deleted' };
   if (partition === undefined) return { state: placement?.moved_to === undefined ? 'absent' : 'moved' };
-  const [epoch, size] = [placement?.frozen_for ?? 0, sizeOfPartition(partition)];
+  const epoch = placement?.frozen_for ?? 0;
+  const size = sizeOfPartition(partition);
   if (placement?.is_unconfirmed) return { state: 'unconfirmed', epoch, size };
   return { state: epoch === 0 ? 'serving' : 'frozen', epoch, size };
 }

@@ -243,7 +243,8 @@ export class MoveService {
 
   /** Gives planned moves their ids and partition numbers. Throws QueueError if another change has overtaken the plan. */
   #numbered(catalog: Catalog, moves: readonly Move[]): Move[] {
-    const [first_number, stores] = [nextNumber(catalog), this.#stores()];
+    const first_number = nextNumber(catalog);
+    const stores = this.#stores();
     checkNumbersLeft(catalog, moves.length);
     return moves.map((move, at) => {
       const entry = catalog.get(move.queue);
@@ -311,7 +312,8 @@ export class MoveService {
   /** Gives a partition that is not moving a new placement and epoch, if it still has the epoch of `placement`. */
   async #replace(name: string, queue_uid: number, placement: Placement): Promise<void> {
     await this.#master.changeMoves((directory) => {
-      const [entry, { moves, version }] = [requireQueue(directory, name, queue_uid), directory.catalog];
+      const entry = requireQueue(directory, name, queue_uid);
+      const { moves, version } = directory.catalog;
       if (placementOf(entry, placement.index).epoch !== placement.epoch || moves.of(queue_uid, placement.index))
         return null;
       const queue = { ...withPlacement(entry, { ...placement, epoch: version + 1 }), state: EntryState.UPDATING };

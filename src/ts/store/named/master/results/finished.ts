@@ -27,8 +27,10 @@ export async function listFinished(
   const { settings } = partition;
   const isSelected = messageFilter(partition, request);
   const now = context.now(context.paxosGroupOf(target));
-  const [page, places]: [Report[], Place[]] = [[], []];
-  let [examined, bytes] = [0, 0];
+  const page: Report[] = [];
+  const places: Place[] = [];
+  let examined = 0;
+  let bytes = 0;
   let last: Place | undefined;
   let has_more = false;
   const { page_bytes_max, examined_finished_max } = context.limits;

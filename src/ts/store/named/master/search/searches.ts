@@ -115,7 +115,9 @@ export class Searches {
     const matcher = new RecordMatcher(request.contains, request.kind);
     const { refs } = candidates;
     const found: Page['found'][number][] = [];
-    let [examined, read_bytes, bytes] = [0, 0, 0];
+    let examined = 0;
+    let read_bytes = 0;
+    let bytes = 0;
     const scannedBytes = (): number => read_bytes + matcher.decompressed_bytes;
     const isOver = (): boolean =>
       found.length === request.limit || scannedBytes() >= share * limits.searched_bytes_max || isLate();

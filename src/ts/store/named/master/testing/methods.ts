@@ -35,7 +35,8 @@ export function testingMethods(context: QueueContext, workflows: WorkflowService
 
 function listWaits(context: QueueContext, target: QueueTarget, from: number): Init<ListWaitsResponse> {
   checkInteger('from', from, 0);
-  const [partition, { group_id }] = [context.partition(target), target];
+  const partition = context.partition(target);
+  const { group_id } = target;
   const { wall_ms } = context.now(context.paxosGroupOf(target));
   const group = partition.groups.get(group_id);
   const waits: PendingWait[] = [];

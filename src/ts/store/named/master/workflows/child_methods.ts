@@ -143,7 +143,9 @@ export async function listChildren(
   }
   const first_key = children.keyOf(journal);
   const page: ChildRow[] = [];
-  let [scanned, bytes, next] = [0, 0, 0];
+  let scanned = 0;
+  let bytes = 0;
+  let next = 0;
   for (const row of children.from(journal, Math.max(from, only?.first_index ?? 0))) {
     if (only !== undefined && row.key - first_key >= only.end_index) break;
     if (page.length === limit || bytes >= BODY_BYTES_MAX || scanned === context.limits.scanned_children_max) {

@@ -30,13 +30,15 @@ export class SignalWaits {
 
   /** Answers once something has happened to the signal's message, or the time is up. Rejects with QueueError. */
   async wait(target: QueueTarget, request: AwaitSignalRequest, caller: RpcCaller): Promise<AwaitSignalResponse> {
-    const [context, { ticket, wait_ms }] = [this.#context, request];
+    const context = this.#context;
+    const { ticket, wait_ms } = request;
     checkArgument(ticket !== undefined, 'the request needs a ticket', 'ticket');
     for (const number of Object.values(ticket)) checkInteger('each number of a ticket', number, 0);
     checkInteger('wait_ms', wait_ms, 0, RECEIVE_WAIT_MS_MAX);
     const partition = context.partition(target);
     const signal_reads = partition.control?.workflows?.signal_reads;
-    let [state, { reads }] = [stateOfSignal(partition, ticket), ticket];
+    let state = stateOfSignal(partition, ticket);
+    let { reads } = ticket;
     if (state === 'pending' && signal_reads !== undefined) {
       const { count } = signal_reads;
       const count_at_wake = wait_ms === 0 ? count : await this.#hold(target, signal_reads, ticket.id, wait_ms, caller);

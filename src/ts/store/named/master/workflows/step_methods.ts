@@ -64,7 +64,8 @@ export async function recordStep(
   if (value !== '' && !context.hasFeature(paxos_group, 'workflow_control'))
     checkEntry(name, value, SIGNAL_VALUE_BYTES_MAX);
   // The replicas check again. This check keeps refused and repeated steps out of the log.
-  const [group, now] = [partition.group(target.group_id), momentOf(context, target)];
+  const group = partition.group(target.group_id);
+  const now = momentOf(context, target);
   const step = isWait(kind) ? checkWait(group, command, now) : checkStep(partition, group, command, now);
   context.unconfirmed.confirm(target, [lease]);
   let result: StepResult;
@@ -111,10 +112,18 @@ export async function failStep(
   checkArgument(after === AfterFailure.end || (name !== '' && value !== ''), 'a failure needs a name and an error');
   if (name !== '') checkEntry(name, value, SIGNAL_VALUE_BYTES_MAX);
   const partition = context.partition(target);
-  // biome-ignore format: the fields share lines.
   const command = {
-    id, lease, kind, after, attempt, delay_ms, is_abort, generation, catches_abort,
-    name_hash: name === '' ? 0 : hashOf(name), record: encode('JournalEntry', { name, value }),
+    id,
+    lease,
+    kind,
+    after,
+    attempt,
+    delay_ms,
+    is_abort,
+    generation,
+    catches_abort,
+    name_hash: name === '' ? 0 : hashOf(name),
+    record: encode('JournalEntry', { name, value }),
     before_hash: optionalHash('before', request.before),
     outer_hash: optionalHash('outer', request.outer),
     start_rank: startRankOf(context, target, request.start_rank),
@@ -190,12 +199,24 @@ function commandOf(request: StepRequest): StepCommand {
   for (const each of pending) checkStepName(each.name, 'pending');
   const is_unique = pending.length < 2 || new Set(pending.map((each) => each.name)).size === pending.length;
   checkArgument(is_unique, 'pending must not name a step twice', 'pending');
-  // biome-ignore format: the fields share lines.
   return {
-    id, lease, kind, timeout_ms, until_ms, first_index, done, sends, is_recursive: false,
-    start_only: request.start_only, outer_hash: 0, start_rank: 0,
-    name_hash: has_wait ? hashOfStep(name) : 0, record: encode('JournalEntry', { name, value }),
-    generation: request.generation, catches_abort: request.catches_abort, awaited_hashes: awaited.map(hashOf),
+    id,
+    lease,
+    kind,
+    timeout_ms,
+    until_ms,
+    first_index,
+    done,
+    sends,
+    is_recursive: false,
+    start_only: request.start_only,
+    outer_hash: 0,
+    start_rank: 0,
+    name_hash: has_wait ? hashOfStep(name) : 0,
+    record: encode('JournalEntry', { name, value }),
+    generation: request.generation,
+    catches_abort: request.catches_abort,
+    awaited_hashes: awaited.map(hashOf),
     open_record: is_any ? encode('JournalEntry', { name, value: JSON.stringify(awaited) }) : NO_RECORD,
     pending: pending.map((each) => ({ name_hash: hashOf(each.name), attempt: each.attempt })),
   };
@@ -234,10 +255,16 @@ async function withParent(
   const own_keys = own.key === '' ? [] : [blockedKey(queue.queue_uid, group.group_id, own)];
   const blocked_keys = [...(own.parent?.blocked_keys ?? []), ...own_keys].slice(-ANCESTORS_MAX);
   const ancestor_queues = [...new Set(own.parent?.ancestor_queues).add(queue.queue_uid)].slice(-ANCESTORS_MAX);
-  // biome-ignore format: the fields share lines.
   const parent = {
-    queue: queue.name, queue_uid: queue.queue_uid, partition: index, group: group.name,
-    id: formatMessageId(queue, { index, id: ref.id }), child_group_id, shares_details, blocked_keys, ancestor_queues,
+    queue: queue.name,
+    queue_uid: queue.queue_uid,
+    partition: index,
+    group: group.name,
+    id: formatMessageId(queue, { index, id: ref.id }),
+    child_group_id,
+    shares_details,
+    blocked_keys,
+    ancestor_queues,
     waits_if_dead,
   };
   const has_stable_ids = context.hasFeature(context.paxosGroupOf(target), 'workflow_control');
@@ -268,7 +295,8 @@ async function withParent(
 /** How often a workflow has continued as new, and how often redrives have repeated a step since. */
 function versionOf(group: LeaseGroup, id: number, name: string): [continuations: number, repeats: number] {
   const journals = group.workflows?.journals;
-  const [journal, name_hash] = [journals?.get(group, id), hashOfStep(name)];
+  const journal = journals?.get(group, id);
+  const name_hash = hashOfStep(name);
   if (journals === undefined || journal === undefined) return [0, 0];
   const repeats = journals.repeatsOf(journal).find((each) => each.name_hash === name_hash);
   return [journals.continuationsOf(journal), repeats?.count ?? 0];
