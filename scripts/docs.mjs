@@ -1,4 +1,5 @@
-// `npm run docs [-- --check]`: generates the reference pages from the built code. `--check` only reports outdated pages.
+// `npm run docs [-- --check]`: generates the reference pages and the clients' generated files from the built code.
+// `--check` only reports the outdated ones.
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { fileURLToPath } from 'node:url';

@@ -6,30 +6,8 @@ import (
 )
 
 // This file has the requests that carry messages: sends, receives and settlements. They use protobuf, which costs
-// the nodes less than JSON. proto/stream.proto has the numbers of the fields.
-
-// newMessage is a message to store. Schedules and the outbox use its JSON form.
-type newMessage struct {
-	Queue      string            `json:"queue,omitempty"` // Only in an ack.
-	Body       []byte            `json:"body_base64"`
-	Headers    map[string]string `json:"headers,omitempty"`
-	RawHeaders map[string][]byte `json:"headers_base64,omitempty"`
-	Key        string            `json:"key,omitempty"`
-	Tenant     string            `json:"tenant,omitempty"`
-	Priority   *int64            `json:"priority,omitempty"`
-	DelayMS    *int64            `json:"delay_ms,omitempty"`
-	DeliverAt  string            `json:"deliver_at,omitempty"`
-	DedupID    string            `json:"dedup_id,omitempty"`
-	DedupMode  DedupMode         `json:"dedup_mode,omitempty"`
-	MaxDelayMS *int64            `json:"max_delay_ms,omitempty"`
-	Retry      retry             `json:"retry,omitzero"`
-}
-
-type retry struct {
-	MaxAttempts  *int64 `json:"max_attempts,omitempty"`
-	BackoffMinMS *int64 `json:"backoff_min_ms,omitempty"`
-	BackoffMaxMS *int64 `json:"backoff_max_ms,omitempty"`
-}
+// the nodes less than JSON. proto/stream.proto has the numbers of the fields. The generated file
+// wire_message.go encodes each message.
 
 type receiveCall struct {
 	group, worker, requestID string
@@ -94,32 +72,6 @@ func (q *Queue) postMessages(ctx context.Context, tries *attempts, producer stri
 			e.flag(4, tries.repeated())
 		})
 	}, readResults(len(messages), read)))
-}
-
-func (m *newMessage) encode(e *encoder) {
-	e.bytes(1, m.Body)
-	for name, value := range m.Headers {
-		e.message(2, func() { e.text(1, name); e.bytes(2, []byte(value)) })
-	}
-	for name, value := range m.RawHeaders {
-		e.message(3, func() { e.text(1, name); e.bytes(2, value) })
-	}
-	e.text(4, m.Key)
-	e.text(5, m.DedupID)
-	e.optional(6, m.Priority)
-	e.text(7, m.Tenant)
-	e.optional(20, m.DelayMS)
-	e.text(21, m.DeliverAt)
-	e.text(22, string(m.DedupMode))
-	e.optional(23, m.MaxDelayMS)
-	if m.Retry != (retry{}) {
-		e.message(24, func() {
-			e.optional(1, m.Retry.MaxAttempts)
-			e.optional(2, m.Retry.BackoffMinMS)
-			e.optional(3, m.Retry.BackoffMaxMS)
-		})
-	}
-	e.text(31, m.Queue)
 }
 
 func (q *Queue) postReceive(ctx context.Context, tries *attempts, r receiveCall) (deliveries []*Delivery, lease time.Duration, err error) {

@@ -91,14 +91,6 @@ func (d *decoder) delivery(data []byte) *Delivery {
 		case 2, 3:
 			entry := d.firstFields(v.bytes)
 			put(&m.Headers, entry[1].text(), entry[2].text())
-		case 4:
-			m.Key = v.text()
-		case 5:
-			m.DedupID = v.text()
-		case 6:
-			m.Priority = int(v.number)
-		case 7:
-			m.Tenant = v.text()
 		case 12:
 			m.ID = v.text()
 		case 13:
@@ -136,6 +128,8 @@ func (d *decoder) delivery(data []byte) *Delivery {
 			m.IdempotencyKey = v.text()
 		case 52:
 			m.workID = v.text()
+		default:
+			m.readStoredField(field, v)
 		}
 	}
 	return m

@@ -75,11 +75,17 @@ function readCases(field) {
     : [single];
 }
 
-function defaultOf({ type, repeated, resolvedType, options }) {
+/** Returns the source of the value that a decoded message has for a field that was not written. */
+export function defaultOf({ type, repeated, resolvedType, options }) {
   if (repeated) return '[]';
   if (resolvedType) return 'undefined';
   const zeros = { bytes: 'NO_BYTES', string: "''", bool: 'false', fixed64: '0n' };
   return options?.default === undefined ? (zeros[type] ?? '0') : JSON.stringify(options.default);
+}
+
+/** Returns the tag that precedes a field on the wire: the field number times 8, plus the wire type. */
+export function tagOf({ id, type, resolvedType }) {
+  return id * 8 + (resolvedType instanceof protobuf.Type ? protobuf.types.basic.bytes : protobuf.types.basic[type]);
 }
 
 /** Returns the source of the value that a field does not write, if it has one. proto/queues.proto states the rule. */

@@ -1,6 +1,7 @@
 /**
- * The fields that a sender may set on a message, besides its body and headers. Their schemas, checks and types derive
- * from this table. The few functions that copy them by hand, for speed, fail to compile if they lack one.
+ * The fields that a sender may set on a message, besides its body and headers. Their schemas and types derive from the
+ * table `SENT_FIELDS`. The build combines it with the numbers in proto/, and generates the code that writes, reads and
+ * copies each field (scripts/build/message_code.mjs). CONTRIBUTING.md lists the steps for a new field.
  */
 
 import { DEFAULT_PRIORITY, DELAY_MS_MAX, KEY_BYTES_MAX, PRIORITY_MAX } from './api_limits.js';
@@ -10,6 +11,8 @@ import type { LeveledFeature } from './feature_levels.js';
 interface MessageField {
   /** Its JSON schema in a request, with its limits. `maxLength` counts bytes. */
   readonly schema: { readonly type: string; readonly description: string; readonly [keyword: string]: unknown };
+  /** A text that means the same as leaving the field out. proto/queues.proto has the defaults of numbers. */
+  readonly default?: string;
   /** The feature that any other value than the default needs. */
   readonly feature?: LeveledFeature;
   /** `sent` lasts until the message is stored, `stored` reaches workers, and `forwarded` also a dead-letter queue. */
@@ -51,7 +54,6 @@ export const RETRY_FIELDS = {
   backoff_max_ms: DURATION,
 } as const;
 
-// biome-ignore format: the short properties of a field share a line.
 /** The fields, by their names in JSON. */
 export const SENT_FIELDS = {
   key: {
@@ -70,20 +72,26 @@ export const SENT_FIELDS = {
     kept: 'stored',
     schema: {
       ...TEXT,
-      description: 'The queue stores one message with this id within `dedup_window_ms`. ' +
+      description:
+        'The queue stores one message with this id within `dedup_window_ms`. ' +
         'For a message of a kind, the clients send `LENGTH:KIND:ID`, such as `5:order:o1`.',
     },
   },
   priority: {
-    feature: 'lanes', kept: 'forwarded',
+    feature: 'lanes',
+    kept: 'forwarded',
     schema: {
-      type: 'integer', minimum: 0, maximum: PRIORITY_MAX,
-      description: 'A higher priority is delivered first, unless an earlier message has the same key. ' +
+      type: 'integer',
+      minimum: 0,
+      maximum: PRIORITY_MAX,
+      description:
+        'A higher priority is delivered first, unless an earlier message has the same key. ' +
         `The default is ${DEFAULT_PRIORITY}.`,
     },
   },
   tenant: {
-    feature: 'lanes', kept: 'forwarded',
+    feature: 'lanes',
+    kept: 'forwarded',
     schema: {
       ...TEXT,
       description:
@@ -91,25 +99,34 @@ export const SENT_FIELDS = {
     },
   },
   dedup_mode: {
-    feature: 'job_options', kept: 'sent',
+    default: 'window',
+    feature: 'job_options',
+    kept: 'sent',
     schema: {
-      type: 'string', enum: Object.keys(DedupMode),
-      description: 'How `dedup_id` applies. With `window`, the default, a message is a duplicate within ' +
+      type: 'string',
+      enum: Object.keys(DedupMode),
+      description:
+        'How `dedup_id` applies. With `window`, the default, a message is a duplicate within ' +
         '`dedup_window_ms`, and with `pending` while a message with the id will still run. With `replace`, it takes ' +
         'the place of an earlier message of that mode that no group has leased.',
     },
   },
   max_delay_ms: {
-    feature: 'job_options', kept: 'sent',
+    feature: 'job_options',
+    kept: 'sent',
     schema: {
       ...DURATION,
       description: 'With `replace`: the message is due at most this long after the first send of its series.',
     },
   },
   retry: {
-    feature: 'job_options', kept: 'sent',
+    feature: 'job_options',
+    kept: 'sent',
     schema: {
-      type: 'object', properties: RETRY_FIELDS, required: [], additionalProperties: false,
+      type: 'object',
+      properties: RETRY_FIELDS,
+      required: [],
+      additionalProperties: false,
       description: "Overrides these settings of the message's groups.",
     },
   },
@@ -121,7 +138,7 @@ type Fields = typeof SENT_FIELDS;
 export type FieldName = keyof Fields;
 
 /** The names of the fields whose definitions match `Condition`. */
-export type FieldsWith<Condition> = { [Name in FieldName]: Fields[Name] extends Condition ? Name : never }[FieldName];
+type FieldsWith<Condition> = { [Name in FieldName]: Fields[Name] extends Condition ? Name : never }[FieldName];
 
 /** The names of the fields that reach workers. */
 export type StoredField = FieldsWith<{ kept: 'stored' | 'forwarded' }>;
@@ -134,6 +151,9 @@ interface JsonTypes {
 
 /** The JSON value of each field. */
 export type FieldValues = { [Name in FieldName]: JsonTypes[Fields[Name]['schema']['type']] };
+
+/** The fields of a message that has passed `checkFields`. */
+export type CheckedFields = { readonly [Name in FieldName]?: FieldValues[Name] | undefined };
 
 /** An object that has each of these properties, if only with the value undefined. */
 export type WithAll<Name extends string> = Readonly<Record<Name, unknown>> & Readonly<Record<string, unknown>>;

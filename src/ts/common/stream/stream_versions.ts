@@ -1,8 +1,11 @@
 /** How each version of the stream puts its calls and replies into WebSocket messages (docs/reference/stream.md). */
 import { createHash } from 'node:crypto';
-import { Pieces, type Reader, Table } from '../encoding/table_codec.js';
+import { Pieces, type Reader } from '../encoding/table_codec.js';
+import { PARTS } from '../generated/stream_tables.js';
 import { KEY_BYTES_MAX } from '../queue_api/api_limits.js';
 import { decodeFrame, encodeFrame } from './stream_frames.js';
+
+export { PARTS };
 
 /**
  * The WebSocket subprotocols, in the order in which a client offers them. Release 0.3.0 accepts whichever comes first,
@@ -67,25 +70,6 @@ export interface StreamVersion {
   /** Returns the parts of a WebSocket message, whose payloads are views of it, or null for malformed input. */
   decode(bytes: Buffer, reader: Reader): readonly FramePart[] | null;
 }
-
-const HANDLE = new Table({
-  nonce: [1, 'uint'],
-  cluster_id: [2, 'uint'],
-  queue_uid: [3, 'uint'],
-  group_id: [4, 'uint'],
-});
-
-// biome-ignore format: the fields share lines.
-const PART = new Table({
-  id: [1, 'uint'], kind: [2, 'uint'], queue: [3, 'text'], payload: [4, 'bytes'], status: [5, 'uint'],
-  retry_after_ms: [6, 'uint'], confirm_id: [7, 'uint'], waited_ms: [8, 'uint'], leader: [9, 'text'],
-  limit: [10, 'uint'], continues: [11, 'bool'], age_ms: [12, 'uint'], handle: [13, 'uint'], opened: [14, HANDLE],
-  partition: [15, 'uint'], reads_partitions: [16, 'bool'], partitions: [17, 'uint', 'list'], timeout_ms: [18, 'uint'],
-  sent_ms: [19, 'uint'], channels: [40, 'uint'], channel: [41, 'uint'],
-}, [], { is_envelope: true });
-
-/** The content of a WebSocket message of version 2. */
-export const PARTS = new Table({ parts: [1, PART, 'list'] }, ['parts'], { is_envelope: true });
 
 const VERSION_1: StreamVersion = {
   number: 1,

@@ -11,7 +11,7 @@ import { CheckedRecord, hasOnlyClientFields } from '../../protocol/queues/checke
 import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX, DEFAULT_PRIORITY, QUEUE_ERRORS } from '../../protocol/queues/limits.js';
 import { encodesManyHeaders } from '../../protocol/queues/many_headers.js';
-import { fieldsOf } from '../../protocol/queues/message_fields.js';
+import { fieldsOf } from '../../protocol/queues/message.js';
 import { SettleAction } from '../../protocol/queues/methods.js';
 import { mayBeStale } from '../../store_client/queues/catalog/catalog_client.js';
 import type { PartitionOutcome } from '../../store_client/queues/sending/sender.js';

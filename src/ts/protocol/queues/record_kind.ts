@@ -1,13 +1,13 @@
 /** Reads the kind of a message from its record, without decoding the rest. */
 import { WireReader } from '../../common/encoding/wire_reader.js';
+import { HeaderTag, RecordTag } from '../../common/generated/record_tags.js';
 import { KIND_HEADER } from '../../common/queue_api/message_fields.js';
-import { RecordTag } from '../../common/stream/stream_records.js';
 
 /** Returns the kind of an encoded `QueueMessage`, or the empty string if it has none. */
 export function kindOfRecord(record: Uint8Array): string {
   for (const reader = new WireReader(record); reader.pos < reader.end; ) {
     const tag = reader.tag();
-    if (tag !== RecordTag.header) reader.skip(tag);
+    if (tag !== RecordTag.headers) reader.skip(tag);
     else {
       const kind = kindOfHeader(reader);
       if (kind !== '') return kind;
@@ -26,8 +26,8 @@ function kindOfHeader(reader: WireReader): string {
   let is_kind = false;
   for (const end = reader.contentEnd(); reader.pos < end; ) {
     const tag = reader.tag();
-    if (tag === RecordTag.header_name) is_kind = readsKindHeader(reader);
-    else if (tag === RecordTag.header_value && is_kind) {
+    if (tag === HeaderTag.name) is_kind = readsKindHeader(reader);
+    else if (tag === HeaderTag.value && is_kind) {
       const kind = reader.string();
       reader.pos = end;
       return kind;

@@ -1,6 +1,6 @@
 /** Keeps the messages of a queue with `stable_keys` from receivers that would derive other keys for them. */
 import { WireReader } from '../../common/encoding/wire_reader.js';
-import { RecordTag } from '../../common/stream/stream_records.js';
+import { RecordTag } from '../../common/generated/record_tags.js';
 import type { LeasedMessage } from '../messages.js';
 import { QueueError } from './errors.js';
 

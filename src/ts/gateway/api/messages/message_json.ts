@@ -1,19 +1,14 @@
-/** The JSON form of a stored message. */
+/**
+ * The JSON form of a stored message. It is not generated, because the order of its properties fixes the bytes of a reply.
+ * `messageJson` fails to compile if it lacks a field that reaches workers.
+ */
 
 import { isUtf8 } from 'node:buffer';
-import {
-  FIELD_NAMES,
-  type FieldName,
-  type FieldValues,
-  SENT_FIELDS,
-  type StoredField,
-  type WithAll,
-} from '../../../common/queue_api/message_fields.js';
+import { FIELD_NAMES, SENT_FIELDS, type StoredField, type WithAll } from '../../../common/queue_api/message_fields.js';
 import type { MessageHeader } from '../../../protocol/messages.js';
 import type { Message } from '../../../store_client/queues/receiving/receiver.js';
 import { Count, FIELD_SCHEMAS, formatInstant, instant, Priority } from '../fields.js';
 import { type Static, type TObject, Type } from '../schema.js';
-import type { UncheckedMessage } from '../sending/send.js';
 
 const PLACED_FIELDS = ['key', 'tenant', 'dedup_id', 'priority'] as const;
 /** The schemas of the stored fields that `MESSAGE_FIELDS` does not name. */
@@ -64,32 +59,21 @@ export const MESSAGE_FIELDS = {
 /** The JSON form of a message. */
 export type MessageJson = Static<TObject<typeof MESSAGE_FIELDS>>;
 
-/** Combines the fields of a message in a request with the parts that the caller has converted. */
-export function fromJson(
-  json: Partial<FieldValues> & { readonly handle_id?: number },
-  body: Uint8Array,
-  headers: UncheckedMessage['headers'],
-  deliver_at_ms: number | undefined,
-): UncheckedMessage {
-  const { key, dedup_id, dedup_mode, delay_ms, max_delay_ms, priority, tenant, retry, handle_id } = json;
-  // biome-ignore format: the fields share a line.
-  const message = {
-    body, key, headers, dedup_id, dedup_mode, delay_ms, deliver_at_ms, max_delay_ms, priority, tenant, retry, handle_id,
-  };
-  return message satisfies WithAll<Exclude<FieldName, 'deliver_at'>>;
-}
-
 /** Converts a message, and keeps every byte of its body and headers. With `keeps_bytes`, `body` is not converted. */
 export function messageJson(message: Message, keeps_bytes = false): MessageJson {
   const { id, body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant, parent } = message;
   const is_text = keeps_bytes || isUtf8(body);
   // `JSON.stringify` leaves out the properties that are undefined.
-  // biome-ignore format: the fields share lines.
   const json = {
-    id, sent_at: formatInstant(sent_at_ms), headers: {}, priority,
+    id,
+    sent_at: formatInstant(sent_at_ms),
+    headers: {},
+    priority,
     body: keeps_bytes ? body : is_text ? toText(body, 'utf8') : undefined,
     body_base64: is_text ? undefined : toText(body, 'base64'),
-    key: key || undefined, tenant: tenant || undefined, dedup_id: dedup_id || undefined,
+    key: key || undefined,
+    tenant: tenant || undefined,
+    dedup_id: dedup_id || undefined,
   } satisfies WithAll<StoredField> as MessageJson;
   if (headers.length > 0) {
     const texts = headers.filter(({ value }) => isUtf8(value));

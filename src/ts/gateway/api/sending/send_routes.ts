@@ -3,11 +3,11 @@
 import { readField } from '../../../common/queue_api/message_check.js';
 import { FIELD_NAMES } from '../../../common/queue_api/message_fields.js';
 import { ACK_SENDS_MAX, BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../../protocol/queues/limits.js';
+import { fromJson } from '../../../protocol/queues/message.js';
 import { SEND_VERDICTS } from '../../../protocol/queues/verdicts.js';
 import type { SendResult } from '../../../store_client/queues/sending/sender.js';
 import type { ClusterClock } from '../../cluster_clock.js';
 import { batchReply, FIELD_SCHEMAS, Name, parseInstant, QueueParams, shortText } from '../fields.js';
-import { fromJson } from '../messages/message_json.js';
 import { Outbox, Row, Target, toRow } from '../outbox/source_rows.js';
 import { invalidField, memberPath, problemOf } from '../problem.js';
 import { type Route, route } from '../route.js';

@@ -1,5 +1,5 @@
 import { NO_BYTES, WireReader } from '../../../../common/encoding/wire_reader.js';
-import { RecordTag } from '../../../../common/stream/stream_records.js';
+import { HeaderTag, RecordTag } from '../../../../common/generated/record_tags.js';
 import { gzip, hasZstd, zstd } from '../../../../protocol/compression.js';
 import { BODY_BYTES_MAX } from '../../../../protocol/queues/limits.js';
 import { kindOfRecord } from '../../../../protocol/queues/record_kind.js';
@@ -44,7 +44,7 @@ export class RecordMatcher {
         reader.pos = body_end;
       } else if (tag === RecordTag.key) {
         if (this.#isInField(text)) return true;
-      } else if (tag === RecordTag.header) {
+      } else if (tag === RecordTag.headers) {
         if (this.#isInHeader(text)) return true;
       } else if (tag === RecordTag.buffer_type) buffer_type = reader.int32();
       else reader.skip(tag);
@@ -65,7 +65,7 @@ export class RecordMatcher {
     const reader = this.#reader;
     for (const end = reader.contentEnd(); reader.pos < end; ) {
       const tag = reader.tag();
-      if (tag !== RecordTag.header_value) reader.skip(tag);
+      if (tag !== HeaderTag.value) reader.skip(tag);
       else if (this.#isInField(text)) return true;
     }
     return false;
