@@ -81,15 +81,6 @@ const SUBFOLDERS: Readonly<Record<string, string>> = {
   'postgres/outbox': 'schema',
   'postgres/relay': 'schema outbox follow_ups',
   'producer/send': 'routing',
-  'sdk/api': 'base formats transport sending leases session workflows working',
-  'sdk/formats': 'base',
-  'sdk/lease_thread': 'base transport',
-  'sdk/leases': 'base formats transport',
-  'sdk/sending': 'base formats transport api',
-  'sdk/session': 'base formats transport sending leases api',
-  'sdk/transport': 'base formats',
-  'sdk/workflows': 'base formats api',
-  'sdk/working': 'base formats lease_thread leases session workflows api',
   'store/admin': 'shared',
   'store/backup': 'shared named state',
   'store/keys': 'named',
@@ -100,6 +91,18 @@ const SUBFOLDERS: Readonly<Record<string, string>> = {
   'wal/portable': 'format',
   'wal/repair': 'format',
 };
+
+/** The layers of `sdk/`, from the lowest up. The last one stands for the files at the top of that folder. */
+const SDK_LAYERS = 'base formats transport lease_thread sending leases session workflows api working .'.split(' ');
+
+/**
+ * The one cycle in `sdk/`, which follows from the public types: a `Queue` takes a handler, a handler gets a `Message`,
+ * and a `Message` and its `Step` send to a `Queue` or a `MessageKind`.
+ */
+const SDK_CYCLE = [
+  ...['queue', 'kind', 'kind_router', 'group', 'settings', 'settings_options'],
+  ...['worker_factory', 'worker_options', 'message', 'step', 'step_calls', 'children'],
+].map((name) => `sdk/api/${name}.ts`);
 
 /** Deterministic state machines, whose results depend only on their inputs. */
 const PURE = /^(?:paxos\/(?:core\/|bootstrap\/(?:machine|peer_memory|node_report)\.ts)|store\/named\/replicated\/)/;
@@ -157,6 +160,8 @@ test('subsystems import only the layers below them', (t) => {
 test('sub-folders import only the sibling folders that are listed for them', (t) => {
   const forbidden = CODE_IMPORTS.filter(({ from, to }) => {
     const [[subsystem, folder], [target_subsystem, target]] = [foldersOf(from), foldersOf(to)];
+    // The SDK has a stricter test below.
+    if (subsystem === 'sdk') return false;
     if (subsystem !== target_subsystem || folder === undefined || target === undefined) return false;
     return (
       target !== folder && target !== 'generated' && !SUBFOLDERS[`${subsystem}/${folder}`]?.split(' ').includes(target)
@@ -219,6 +224,27 @@ test("the files of the gateway's stream form no cycle, not even through types", 
   const imports = LOCAL_IMPORTS.filter(({ from }) => from.startsWith('gateway/stream/'));
   t.true(imports.length > 20, 'the imports were found');
   t.deepEqual(cyclesOf(imports), []);
+});
+
+const SDK_IMPORTS = LOCAL_IMPORTS.filter(({ from, to }) => from.startsWith('sdk/') && to.startsWith('sdk/'));
+
+test('each layer of the SDK imports only the layers below it, types included', (t) => {
+  const layerOf = (path: string): string => foldersOf(path)[1] ?? '.';
+  const heightOf = (path: string): number => SDK_LAYERS.indexOf(layerOf(path));
+  const layers = FILES.filter(({ path }) => path.startsWith('sdk/')).map(({ path }) => layerOf(path));
+  t.deepEqual([...new Set(layers)].sort(), SDK_LAYERS.toSorted());
+  t.true(SDK_IMPORTS.filter(({ is_type }) => is_type).length > 100, 'the imports of types were found');
+  t.deepEqual(
+    SDK_IMPORTS.filter(({ from, to }) => heightOf(to) > heightOf(from)),
+    [],
+  );
+});
+
+test('the files of the SDK form no cycle but that of its public types, not even through types', (t) => {
+  // The known cycle counts as one file, so that a file that joins it shows up as a new cycle.
+  const merge = (path: string): string => (SDK_CYCLE.includes(path) ? 'sdk/api/queue.ts' : path);
+  const imports = SDK_IMPORTS.map((each) => ({ ...each, from: merge(each.from), to: merge(each.to) }));
+  t.deepEqual(cyclesOf(imports.filter(({ from, to }) => from !== to)), []);
 });
 
 test('the modules that the console shares with the server import nothing but each other', (t) => {

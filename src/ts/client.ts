@@ -4,35 +4,25 @@ export type { LogFields, Logger, LogMethod } from './common/diagnostics/logger.j
 export type { ChildMessage, ChildOutcome, JoinResult } from './sdk/api/children.js';
 export type { CreateQueueOptions, FilteredQueueOptions } from './sdk/api/create_queue.js';
 export { toEventStream } from './sdk/api/event_stream.js';
-export { type HandleBatchEvent, type HandleEvent, queue_events, type SendEvent } from './sdk/api/events.js';
+export { type HandleBatchEvent, type HandleEvent, queue_events } from './sdk/api/events.js';
 export type { FollowOptions } from './sdk/api/follow.js';
 export { Group, type ReplayOptions } from './sdk/api/group.js';
 export { type KindHandler, MessageKind, type SendTarget } from './sdk/api/kind.js';
 export type { WorkKindsOptions } from './sdk/api/kind_router.js';
-export {
-  type AckOptions,
-  Message,
-  type MessageOrigin,
-  type NackOptions,
-  type PostponeOptions,
-  StoredMessage,
-} from './sdk/api/message.js';
+export type { DeadLetterOptions, ListedMessage, ListingOptions, PeekOptions } from './sdk/api/listing.js';
+export { type AckOptions, Message, type NackOptions, type PostponeOptions } from './sdk/api/message.js';
 export type { PushInfo, PushOptions } from './sdk/api/push.js';
 export { Queue, type ReceiveOptions, type RedriveOptions } from './sdk/api/queue.js';
 export type { ScheduleInfo, ScheduleOptions } from './sdk/api/schedules.js';
 export type {
-  DeadLetterOptions,
   DeadLetterSelection,
   FilteredGroup,
   GroupChanges,
   GroupInfo,
   GroupSettings,
   KindFilter,
-  ListedMessage,
-  ListingOptions,
   NewGroupSettings,
   NewQueueSettings,
-  PeekOptions,
   PurgeFilter,
   QueueInfo,
   QueueSettings,
@@ -43,36 +33,26 @@ export { Source, type SourceInfo, type SourceSendOptions, type SourceSendResult 
 export type {
   AbortOptions,
   AbortResult,
-  ChildCounts,
   DedupSelector,
-  FailedAttempt,
   FinishedMessage,
   FinishedOptions,
-  GroupStatus,
-  MessageParent,
   MessageStatus,
-  RecordedStep,
   RescheduleOptions,
   ResultOptions,
-  RetryingStep,
-  StatusDetails,
 } from './sdk/api/status.js';
 export type {
   AsJson,
   InvokeOptions,
   JoinOptions,
   ReceivedSignal,
-  RunOptions,
   SpawnOptions,
   Step,
-  StepContext,
-  StepRetry,
   WaitOptions,
 } from './sdk/api/step.js';
+export { type MessageOrigin, StoredMessage } from './sdk/api/stored_message.js';
 export type {
   BatchHandler,
   BatchOptions,
-  CloseOptions,
   LeaseOptions,
   MessageHandler,
   Worker,
@@ -81,9 +61,21 @@ export type {
 export { NonRetryableError, PhxQueueError } from './sdk/base/errors.js';
 export { Client, type ConnectOptions, connect, createClient } from './sdk/client.js';
 export { type BodyCodec, type BodyOptions, type BodySchema, bytesCodec, textCodec } from './sdk/formats/body.js';
-export type { Outcome } from './sdk/formats/wire.js';
+export type {
+  ChildCounts,
+  FailedAttempt,
+  GroupStatus,
+  MessageParent,
+  Outcome,
+  RecordedStep,
+  RetryingStep,
+  StatusDetails,
+} from './sdk/formats/group_status.js';
 export type { MessageOptions } from './sdk/sending/outgoing.js';
 export { type BatchMessage, SendBatchError, type SendOptions } from './sdk/sending/send_calls.js';
+export type { SendEvent } from './sdk/sending/send_events.js';
 export type { SentMessage } from './sdk/sending/send_request.js';
+export type { CloseOptions } from './sdk/session/close_options.js';
 export type { TlsOptions } from './sdk/transport/connector.js';
 export { StepFailedError } from './sdk/workflows/errors.js';
+export type { RunOptions, StepContext, StepRetry } from './sdk/workflows/run_options.js';

@@ -15,8 +15,9 @@ import {
 } from '@opentelemetry/api';
 import { shared } from './common/copies.js';
 import { describeError } from './common/text/describe.js';
-import { type HandleBatchEvent, type HandleEvent, queue_events, type SendEvent } from './sdk/api/events.js';
+import { type HandleBatchEvent, type HandleEvent, queue_events } from './sdk/api/events.js';
 import { PhxQueueError } from './sdk/base/errors.js';
+import type { SendEvent } from './sdk/sending/send_events.js';
 
 /** Options of `instrument`. */
 export interface InstrumentOptions {

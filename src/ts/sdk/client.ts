@@ -5,18 +5,21 @@ import type { Logger } from '../common/diagnostics/logger.js';
 import { type CreateQueueOptions, createQueue, type FilteredQueueOptions } from './api/create_queue.js';
 import { Queue } from './api/queue.js';
 import type { QueueInfo } from './api/settings.js';
-import type { CloseOptions } from './api/worker_options.js';
+import type { WorkerFactory } from './api/worker_factory.js';
 import { PhxQueueError } from './base/errors.js';
 import { readLogger } from './base/logger.js';
 import { ignoreOption, OptionReader, optionsObject, readTimeoutOrDefault } from './base/options.js';
 import type { BodyOptions } from './formats/body.js';
 import { toCamelCase } from './formats/wire.js';
+import type { CloseOptions } from './session/close_options.js';
 import { Session } from './session/session.js';
 import type { TlsOptions } from './transport/connector.js';
 import { MissingUrlTransport } from './transport/missing_url.js';
 import { FAILOVER_MS, TIMEOUT_MS } from './transport/servers.js';
 import { TRANSPORTS, type TransportName } from './transport/stream_opener.js';
 import { Transport, type TransportOptions } from './transport/transport.js';
+import { BatchWorker } from './working/batch_worker.js';
+import { QueueWorker } from './working/worker.js';
 
 /** Options of `connect` and `createClient`. */
 export interface ConnectOptions {
@@ -57,6 +60,11 @@ const OPTION_KINDS = {
 } as const;
 const CONNECT_OPTIONS = new OptionReader<ConnectOptions>('connect', OPTION_KINDS);
 const CREATE_OPTIONS = new OptionReader<ConnectOptions>('createClient', OPTION_KINDS);
+/** `Queue` is in a layer below the workers, so it gets their constructors from here. */
+const WORKERS: WorkerFactory = {
+  work: (source, handler, options) => new QueueWorker(source, handler, options),
+  workBatch: (source, handler, options) => new BatchWorker(source, handler, options),
+};
 const QUEUE_OPTIONS = new OptionReader<Partial<Record<'codec' | 'schema', unknown>>>('queue', {
   codec: 'value',
   schema: 'value',
@@ -155,7 +163,7 @@ export class Client {
     name: string,
     options: BodyOptions<Input, Body> = {},
   ): Queue<Input, Body, Result> {
-    return new Queue(this.#session, name, QUEUE_OPTIONS.read(options));
+    return new Queue(this.#session, WORKERS, name, QUEUE_OPTIONS.read(options));
   }
 
   /** Lists the queues that the API key has a right on, sorted by name. */

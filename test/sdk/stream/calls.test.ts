@@ -10,8 +10,9 @@ import { type FramePart, versionOf } from '../../../src/ts/common/stream/stream_
 import { encode } from '../../../src/ts/protocol/messages.js';
 import type { ReceivedJson } from '../../../src/ts/sdk/formats/wire.js';
 import { QueueLink, type ReceiveRequest } from '../../../src/ts/sdk/session/link.js';
+import type { Attempt, Subscription } from '../../../src/ts/sdk/transport/attempt.js';
 import { CheckedSends, PlainAcks } from '../../../src/ts/sdk/transport/calls.js';
-import type { Attempt, Endpoint, Subscription } from '../../../src/ts/sdk/transport/endpoint.js';
+import type { Endpoint } from '../../../src/ts/sdk/transport/endpoint.js';
 import { Handles } from '../../../src/ts/sdk/transport/handles.js';
 import { Leaders } from '../../../src/ts/sdk/transport/leaders.js';
 import { Stream } from '../../../src/ts/sdk/transport/stream.js';

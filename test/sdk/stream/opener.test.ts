@@ -1,7 +1,7 @@
 /** When a stream is opened, against a connector that never connects. */
 import test from 'ava';
 import { FrameKind } from '../../../src/ts/common/stream/stream_frames.js';
-import type { Attempt } from '../../../src/ts/sdk/transport/endpoint.js';
+import type { Attempt } from '../../../src/ts/sdk/transport/attempt.js';
 import { StreamOpener } from '../../../src/ts/sdk/transport/stream_opener.js';
 
 const CALL = { kind: FrameKind.WATCH, queue: 'any' };

@@ -5,7 +5,6 @@ import { shared } from '../../common/copies.js';
 import { OUTBOX_ID_HEADER } from '../../common/queue_api/message_fields.js';
 import { describeValue } from '../../common/text/describe.js';
 import { Message } from '../../sdk/api/message.js';
-import { handled_messages } from '../../sdk/api/outbox_ids.js';
 import { checkNotGenerator } from '../../sdk/api/worker_options.js';
 import { now } from '../../sdk/base/clock.js';
 import { argumentError, PhxQueueError } from '../../sdk/base/errors.js';
@@ -13,7 +12,8 @@ import { checkRange } from '../../sdk/base/limits.js';
 import { OptionReader } from '../../sdk/base/options.js';
 import { type ClaimCall, Claims } from '../../sdk/leases/claims.js';
 import type { Lease } from '../../sdk/leases/lease.js';
-import type { Action } from '../../sdk/workflows/actions.js';
+import type { StepAction } from '../../sdk/leases/workflow_run.js';
+import { handled_messages } from '../../sdk/sending/handled_ids.js';
 import { KEEP_MS_MAX } from '../database.js';
 import { type Watch, watchTransaction } from '../legacy/commit_check.js';
 import { INBOX_KEEP_MS, PARTLY_COMMITTED } from '../schema/claim_functions.js';
@@ -190,7 +190,7 @@ async function succeeds(query: Promise<unknown>): Promise<boolean> {
 }
 
 /** Fails a step that returns after a failed claim, because later runs would skip that step. */
-function guardStep(action: Action, claims: Claims): void {
+function guardStep(action: StepAction, claims: Claims): void {
   action.transactions.push(() => {
     const problem = claims.findProblem(action);
     if (problem !== undefined) throw problem.error;

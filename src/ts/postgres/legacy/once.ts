@@ -2,7 +2,7 @@
 import type { Pool, PoolClient } from 'pg';
 import { shared } from '../../common/copies.js';
 import { Message } from '../../sdk/api/message.js';
-import { handled_messages } from '../../sdk/api/outbox_ids.js';
+import { work_listeners } from '../../sdk/api/worker_factory.js';
 import { checkNotGenerator } from '../../sdk/api/worker_options.js';
 import { now } from '../../sdk/base/clock.js';
 import { argumentError, PhxQueueError, warnOnce } from '../../sdk/base/errors.js';
@@ -12,10 +12,10 @@ import { unlessAborted } from '../../sdk/base/waiting.js';
 import type { Lease } from '../../sdk/leases/lease.js';
 import { resultFields } from '../../sdk/leases/outcome.js';
 import { TransactionSends } from '../../sdk/leases/transaction_sends.js';
-import type { Action } from '../../sdk/workflows/actions.js';
+import type { StepAction } from '../../sdk/leases/workflow_run.js';
+import { handled_messages } from '../../sdk/sending/handled_ids.js';
 import { checkingArguments, mistake } from '../../sdk/workflows/errors.js';
 import { encodeValue } from '../../sdk/workflows/values.js';
-import { work_listeners } from '../../sdk/working/worker.js';
 import { codeOf, IN_FAILED_TRANSACTION, ignoreError, takeConnection } from '../connections.js';
 import {
   checkPool,
@@ -172,7 +172,7 @@ interface Handled<Result> extends Pick<StoredAck, 'follow_ups' | 'owner'> {
 /** The transactions that have ended in each delivery. */
 const ROW_USERS = shared(
   'users of inbox rows',
-  new WeakMap<Lease, { pool: Pool; step: Action | undefined; handler: unknown }[]>(),
+  new WeakMap<Lease, { pool: Pool; step: StepAction | undefined; handler: unknown }[]>(),
 );
 
 const GUARDED_POOLS = shared('guarded pools', new WeakSet<Pool>());

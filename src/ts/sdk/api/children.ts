@@ -4,18 +4,18 @@ import { NameCheck } from '../../common/options/option_check.js';
 import { describeValue } from '../../common/text/describe.js';
 import { BATCH_MESSAGES_MAX } from '../base/limits.js';
 import { bytesOf } from '../formats/body.js';
+import type { ChildCounts, GroupStatus } from '../formats/group_status.js';
 import { pathOf, type StatusJson } from '../formats/wire.js';
 import { toForwarded } from '../sending/ack_send.js';
 import { MESSAGE_NAMES, type Outgoing } from '../sending/outgoing.js';
 import type { BatchMessage, SendDestination } from '../sending/send_calls.js';
-import type { Action } from '../workflows/actions.js';
-import type { Call } from '../workflows/call.js';
+import type { Action, Call } from '../workflows/call.js';
 import { asMistake, checkingArguments, mistake, StepFailedError } from '../workflows/errors.js';
 import type { Execution } from '../workflows/execution.js';
 import type { WriteReply } from '../workflows/journal_writer.js';
 import { decodeValue } from '../workflows/values.js';
 import { queueOf, type SendTarget } from './kind.js';
-import { type ChildCounts, type GroupStatus, toResult } from './status.js';
+import { toResult } from './status.js';
 import type { SpawnOptions } from './step.js';
 
 /** The size of a part of a spawn that has several messages. It is below the default limit of nginx. */

@@ -1,7 +1,7 @@
 /** Serves the statuses of a message to a browser, as server-sent events. */
 import { startTimer, stopTimer } from '../base/clock.js';
 import { PhxQueueError } from '../base/errors.js';
-import type { GroupStatus } from './status.js';
+import type { GroupStatus } from '../formats/group_status.js';
 
 /** Proxies close a connection that has been silent for 30 to 60 s. */
 const HEARTBEAT_MS = 15_000;

@@ -1,19 +1,7 @@
 /** The diagnostics channels of the SDK. `phxqueue/opentelemetry` makes spans from them. */
 import { EventChannel } from '../../common/diagnostics/event_channel.js';
-import type { SentMessage } from '../sending/send_request.js';
+import { type SendEvent, send_events } from '../sending/send_events.js';
 import type { Message } from './message.js';
-
-/** The start of a send, published in the caller's asynchronous context. */
-export interface SendEvent {
-  readonly queue: string;
-  /** The URL of the server that the client uses at this moment. A failover may still change it. */
-  readonly url?: string | undefined;
-  readonly key: string | undefined;
-  /** The headers to send. A subscriber may add some. */
-  readonly headers: Record<string, string>;
-  /** The outcome. A subscriber that uses it must handle its rejection. */
-  readonly outcome: Promise<SentMessage>;
-}
 
 /** A worker is about to call its handler. */
 export interface HandleEvent {
@@ -40,7 +28,7 @@ export const queue_events: {
   readonly handle: EventChannel<HandleEvent>;
   readonly handleBatch: EventChannel<HandleBatchEvent>;
 } = {
-  send: new EventChannel('phxqueue:queue:send'),
+  send: send_events,
   handle: new EventChannel('phxqueue:queue:handle'),
   handleBatch: new EventChannel('phxqueue:queue:handle_batch'),
 };

@@ -4,6 +4,7 @@ import { now } from '../base/clock.js';
 import { abortError, asPhxQueueError, PhxQueueError } from '../base/errors.js';
 import { OptionReader } from '../base/options.js';
 import { ConditionVariable, onAbort, pause } from '../base/waiting.js';
+import type { GroupStatus } from '../formats/group_status.js';
 import { pathOf, type StatusJson } from '../formats/wire.js';
 import type { Session } from '../session/session.js';
 import { awaitMessageId } from './outbox_ids.js';
@@ -11,7 +12,6 @@ import {
   type DedupSelector,
   type FoundJson,
   GROUP_SELECTOR_CHECK,
-  type GroupStatus,
   groupOfSelector,
   locateMessage,
   POLL_MS_MIN,

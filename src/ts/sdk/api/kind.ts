@@ -2,6 +2,7 @@
 import { shareClass } from '../../common/copies.js';
 import { argumentError } from '../base/errors.js';
 import type { Decoder } from '../formats/body.js';
+import type { GroupStatus } from '../formats/group_status.js';
 import { copyOptions, toDedupIdOfKind } from '../sending/outgoing.js';
 import type { BatchMessage, SendOptions } from '../sending/send_calls.js';
 import type { SentMessage } from '../sending/send_request.js';
@@ -13,7 +14,6 @@ import {
   type AbortOptions,
   type AbortResult,
   type DedupSelector,
-  type GroupStatus,
   groupIn,
   type MessageStatus,
   type ResultOptions,

@@ -6,8 +6,8 @@ import { now } from '../base/clock.js';
 import { PhxQueueError } from '../base/errors.js';
 import type { DecodedBody } from '../formats/body.js';
 import type { MessageJson } from '../formats/wire.js';
-import type { WorkSource } from '../working/handler_runner.js';
 import { Message } from './message.js';
+import type { QueueSource } from './worker_factory.js';
 import type { MessageHandler, WorkOptions } from './worker_options.js';
 
 /** The default of `unknownKindMs`. */
@@ -34,7 +34,7 @@ export interface WorkKindsOptions<Body = unknown> extends WorkOptions {
 
 /** What a worker does with the messages of one kind. */
 export interface KindRoute {
-  readonly decode: WorkSource<unknown>['decode'];
+  readonly decode: QueueSource<unknown>['decode'];
   readonly handler: MessageHandler<never>;
 }
 

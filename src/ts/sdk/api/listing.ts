@@ -2,10 +2,59 @@
 import { describeValue } from '../../common/text/describe.js';
 import { abortError, PhxQueueError } from '../base/errors.js';
 import { optionsObject, readSignal } from '../base/options.js';
+import type { StatusDetails } from '../formats/group_status.js';
 import { type MessageJson, type StatusJson, toSnakeCase } from '../formats/wire.js';
 import type { Session } from '../session/session.js';
 import { namingUpgrade } from '../workflows/errors.js';
-import type { ListedMessage, ListingOptions } from './settings.js';
+import type { StoredMessage } from './stored_message.js';
+
+/** A message in a listing, with its state in one group. */
+export interface ListedMessage<Body = unknown> extends StoredMessage<Body>, StatusDetails {
+  readonly group: string;
+  readonly state: 'ready' | 'in_flight' | 'delayed' | 'dead';
+  readonly attempts: number;
+  /** The last error of a dead letter. */
+  readonly reason: string | undefined;
+}
+
+/** The options that all listings of messages and dead letters take. */
+export interface ListingOptions {
+  /**
+   * Selects the messages whose body, key or a header's value has this text of 1 to 256 bytes, ignoring the case of ASCII
+   * letters. The server scans the messages, so a large queue takes longer. It needs feature level 6.
+   */
+  readonly contains?: string | undefined;
+  /** Selects the messages of this kind. The server scans the messages, as for `contains`. It needs feature level 7. */
+  readonly kind?: string | undefined;
+  /** Stops the listing, which then rejects with `aborted`. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Options of `Queue.peek`. */
+export interface PeekOptions extends ListingOptions {
+  /** @default 'default' */
+  readonly group?: string | undefined;
+  /** @default 'ready', or 'delayed' with `waitingStep` */
+  readonly state?: 'ready' | 'in_flight' | 'delayed' | undefined;
+  /** Selects the workflows that wait at the step of this name. It needs feature level 5. */
+  readonly waitingStep?: string | undefined;
+  /** Selects the messages with this key. */
+  readonly key?: string | undefined;
+  /** Selects the messages of this tenant. Without it, `key` selects among the messages that have none. */
+  readonly tenant?: string | undefined;
+}
+
+/** Options of `Queue.deadLetters`. */
+export interface DeadLetterOptions extends ListingOptions {
+  /** @default all groups */
+  readonly group?: string | undefined;
+  /** Selects the dead letters with this key. */
+  readonly key?: string | undefined;
+  /** Selects the dead letters of this tenant. Without it, `key` selects among those that have none. */
+  readonly tenant?: string | undefined;
+  /** Selects the dead letters whose last error, without its stack, contains this text. */
+  readonly reason?: string | undefined;
+}
 
 /** The filters that have one of a few lower-case values. */
 const CHOICE_FILTERS = ['state', 'outcome', 'order'];

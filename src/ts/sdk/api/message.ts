@@ -1,16 +1,16 @@
-/** The messages that applications see. */
+/** The message that a handler or a caller of `receive` gets, with the calls that settle it. */
 
 import { foreignClass, shareClass } from '../../common/copies.js';
 import { asNumber } from '../../common/options/option_values.js';
-import { DEFAULT_PRIORITY, HOLD_SCOPES } from '../../common/queue_api/api_limits.js';
+import { HOLD_SCOPES } from '../../common/queue_api/api_limits.js';
 import { messageKey, plainInboxId } from '../../common/queue_api/identity.js';
-import { KIND_HEADER } from '../../common/queue_api/message_fields.js';
 import { describeValue } from '../../common/text/describe.js';
 import { argumentError, NonRetryableError, PhxQueueError } from '../base/errors.js';
 import { ACK_SENDS_MAX, checkRange, DELAY_MS_MAX, LEASE_MS_MAX } from '../base/limits.js';
 import { OptionReader } from '../base/options.js';
-import { bytesOf, type DecodedBody } from '../formats/body.js';
-import { type MessageJson, type ReceivedJson, toCamelCase } from '../formats/wire.js';
+import type { DecodedBody } from '../formats/body.js';
+import type { RecordedStep } from '../formats/group_status.js';
+import type { MessageJson, ReceivedJson } from '../formats/wire.js';
 import type { Lease } from '../leases/lease.js';
 import { appendToLog, resultFields, toProgress, toReason } from '../leases/outcome.js';
 import { TransactionSends } from '../leases/transaction_sends.js';
@@ -20,22 +20,10 @@ import { mistake } from '../workflows/errors.js';
 import { Execution } from '../workflows/execution.js';
 import type { WorkerState } from '../workflows/source.js';
 import { queueOf, type SendTarget } from './kind.js';
-import { type MessageParent, type RecordedStep, toRecordedStep } from './status.js';
+import { toRecordedStep } from './status.js';
 import type { Step } from './step.js';
 import { newStep } from './step_calls.js';
-
-/** Where a message failed before it moved to a dead-letter queue. */
-export interface MessageOrigin {
-  readonly queue: string;
-  readonly group: string;
-  readonly id: string;
-  readonly reason: string;
-  readonly attempts: number;
-  readonly sentAt: Date;
-  readonly dedupId?: string;
-  /** The step in which its workflow has failed. */
-  readonly failedStep?: string;
-}
+import { allowOwnValues, StoredMessage } from './stored_message.js';
 
 /** Options of `Message.ack`. */
 export interface AckOptions {
@@ -84,74 +72,6 @@ type AckWithSends = (fields: object | undefined) => Promise<void>;
 const ACK_OPTIONS = new OptionReader<AckOptions>('ack', { result: 'exact' });
 const POSTPONE_OPTIONS = new OptionReader<PostponeOptions>('postpone', { hold: HOLD_SCOPES });
 const NACK_OPTIONS = new OptionReader<NackOptions>('nack', { delayMs: 'number', reason: 'value', dead: 'boolean' });
-
-/** The content of a message in a queue. */
-export class StoredMessage<Body = unknown> {
-  /** Stays the same through delays, retries, redrives and replays. */
-  readonly id: string;
-  /** The decoded body. Reading it throws `invalid_body` if the codec or the schema has refused it. */
-  declare readonly body: Body;
-  readonly key: string | undefined;
-  /** The headers whose values are valid UTF-8. `binaryHeaders` has the others. */
-  readonly headers: Readonly<Record<string, string>>;
-  readonly #json: MessageJson;
-
-  static {
-    allowOwnValues(StoredMessage.prototype, ['priority', 'tenant', 'binaryHeaders', 'parent', 'kind']);
-  }
-
-  /** @internal */
-  constructor(json: MessageJson, decoded: DecodedBody<Body>) {
-    this.id = json.id;
-    this.key = json.key;
-    this.headers = json.headers;
-    this.#json = json;
-    if (decoded.error === undefined) this.body = decoded.body;
-    else Object.defineProperty(this, 'body', { get: thrower(decoded.error) });
-  }
-
-  /** The kind of the message, which is its header `phxqueue-kind`. */
-  get kind(): string | undefined {
-    return this.#json.headers[KIND_HEADER];
-  }
-
-  /** From 0 to 9. A higher priority is delivered first. */
-  get priority(): number {
-    return this.#json.priority ?? DEFAULT_PRIORITY;
-  }
-
-  /** The customer that the message belongs to, if its sender named one. */
-  get tenant(): string | undefined {
-    return this.#json.tenant;
-  }
-
-  /** The body, byte for byte as it was sent. */
-  get bytes(): Buffer {
-    return bytesOf(this.#json);
-  }
-
-  /** The headers whose values are not valid UTF-8, such as most binary attributes of an SQS message. */
-  get binaryHeaders(): Readonly<Record<string, Buffer>> {
-    const encoded = Object.entries(this.#json.headers_base64 ?? {});
-    return Object.fromEntries(encoded.map(([name, value]) => [name, Buffer.from(value, 'base64')]));
-  }
-
-  /** When the queue stored the message. */
-  get sentAt(): Date {
-    return new Date(this.#json.sent_at);
-  }
-
-  /** Set if a workflow has spawned the message. */
-  get parent(): MessageParent | undefined {
-    return this.#json.parent;
-  }
-
-  /** Set if the message has moved here because this is another queue's `deadLetterQueue`. */
-  get origin(): MessageOrigin | undefined {
-    return this.#json.origin && toCamelCase(this.#json.origin);
-  }
-}
-shareClass(StoredMessage, 'StoredMessage');
 
 /** One delivery of a message. Its methods resolve once the server has stored the action, or reject with `lease_lost`. */
 export class Message<Body = unknown> extends StoredMessage<Body> {
@@ -234,13 +154,14 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
 
   /** The calls that make a handler a workflow: durable steps, waits and children. They need feature level 4. */
   get step(): Step {
-    const [lease, { queue, group, id }, { session, worker }] = [this.#lease, this, this.#from];
-    const { work_id = id } = lease.json;
-    lease.execution ??= new Execution(
-      { session, queue, group, id, work_id, worker, onFailure: this.#onFailure },
-      lease,
-    );
-    this.#step ??= newStep(lease.execution);
+    if (this.#step !== undefined) return this.#step;
+    const { queue, group, id } = this;
+    const { session, worker } = this.#from;
+    const { work_id = id } = this.#lease.json;
+    const source = { session, queue, group, id, work_id, worker, onFailure: this.#onFailure };
+    const execution = new Execution(source, this.#lease);
+    this.#lease.execution = execution;
+    this.#step = newStep(execution);
     return this.#step;
   }
 
@@ -408,21 +329,4 @@ function readHold(options: PostponeOptions | undefined, { tenant }: MessageJson)
   }
   if (hold === 'tenant' && !tenant) throw argumentError("hold 'tenant' needs a message with a tenant: use 'group'");
   return hold;
-}
-
-/** Earlier releases lacked these getters, so a program may keep its own values under their names. */
-function allowOwnValues(prototype: object, names: readonly string[]): void {
-  for (const name of names) {
-    Object.defineProperty(prototype, name, {
-      set(this: object, value: unknown) {
-        Object.defineProperty(this, name, { value, writable: true, enumerable: true, configurable: true });
-      },
-    });
-  }
-}
-
-function thrower(error: Error): () => never {
-  return () => {
-    throw error;
-  };
 }

@@ -1,7 +1,7 @@
 /** The ids of outbox rows. Calls that name a message take one, which only the database can translate. */
 
 import { shared } from '../../common/copies.js';
-import { OUTBOX_ID, OUTBOX_ID_HEADER } from '../../common/queue_api/message_fields.js';
+import { OUTBOX_ID } from '../../common/queue_api/message_fields.js';
 import { abortError, PhxQueueError } from '../base/errors.js';
 import { pause } from '../base/waiting.js';
 import type { Session } from '../session/session.js';
@@ -14,19 +14,6 @@ export const outbox_lookups: WeakMap<Session, Map<object, (id: string) => Promis
   'outbox lookups',
   new WeakMap(),
 );
-
-/** The messages for which this process is running a handler of an inbox, or the action of a step. */
-export const handled_messages: Set<{ readonly queue: string; readonly headers: Readonly<Record<string, string>> }> =
-  shared('handled messages', new Set());
-
-/** Removes the id that a handler has copied into a send to its own queue, where the inbox would take it for a repetition. */
-export function removeHandledId(headers: Record<string, string>, queue: string): void {
-  const id = headers[OUTBOX_ID_HEADER];
-  if (id === undefined) return;
-  for (const handled of handled_messages) {
-    if (handled.queue === queue && handled.headers[OUTBOX_ID_HEADER] === id) delete headers[OUTBOX_ID_HEADER];
-  }
-}
 
 /**
  * Resolves to the message id for an `outboxId`, or to undefined while the relay has recorded none. Any other value is

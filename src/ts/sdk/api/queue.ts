@@ -5,6 +5,7 @@ import { argumentError, type PhxQueueError, warnOnce } from '../base/errors.js';
 import { BATCH_MESSAGES_MAX, checkRange, LEASE_MS_MAX } from '../base/limits.js';
 import { ignoreOption, OptionReader, optionsObject, readTimeout } from '../base/options.js';
 import { BodyFormat, type BodyOptions, type DecodedBody, type Decoder, type EncodedBody } from '../formats/body.js';
+import type { GroupStatus } from '../formats/group_status.js';
 import { formatInstant, type MessageJson, pathOf, toCamelCase, toSnakeCase } from '../formats/wire.js';
 import { toAckSend } from '../sending/ack_send.js';
 import { checkKind, type MessageOptions } from '../sending/outgoing.js';
@@ -13,15 +14,19 @@ import type { SentMessage } from '../sending/send_request.js';
 import type { Session } from '../session/session.js';
 import { namingUpgrade } from '../workflows/errors.js';
 import { checkName } from '../workflows/values.js';
-import { BatchWorker } from '../working/batch_worker.js';
-import type { WorkSource } from '../working/handler_runner.js';
-import { QueueWorker, work_listeners } from '../working/worker.js';
 import { type FollowOptions, followMessage } from './follow.js';
 import { Group } from './group.js';
 import { type KindHandler, MessageKind } from './kind.js';
 import { type KindRoute, KindRouter, UNKNOWN_KIND_MS, type WorkKindsOptions } from './kind_router.js';
-import { type Listing, listMessages, readListing } from './listing.js';
-import { Message, StoredMessage } from './message.js';
+import {
+  type DeadLetterOptions,
+  type ListedMessage,
+  type Listing,
+  listMessages,
+  type PeekOptions,
+  readListing,
+} from './listing.js';
+import { Message } from './message.js';
 import { requireId } from './outbox_ids.js';
 import {
   type ScheduleInfo,
@@ -30,14 +35,7 @@ import {
   scheduleRequest,
   toScheduleInfo,
 } from './schedules.js';
-import type {
-  DeadLetterOptions,
-  DeadLetterSelection,
-  ListedMessage,
-  PeekOptions,
-  QueueInfo,
-  QueueSettings,
-} from './settings.js';
+import type { DeadLetterSelection, QueueInfo, QueueSettings } from './settings.js';
 import { settingsRequest } from './settings_options.js';
 import { type SignalOptions, type SignalResult, sendSignal } from './signals.js';
 import { Source, type SourceInfo } from './source.js';
@@ -50,7 +48,6 @@ import {
   type FinishedOptions,
   type FoundJson,
   GROUP_SELECTOR_CHECK,
-  type GroupStatus,
   groupIn,
   groupOfSelector,
   locateMessage,
@@ -59,6 +56,8 @@ import {
   type ResultOptions,
   toGroupStatus,
 } from './status.js';
+import { StoredMessage } from './stored_message.js';
+import { type QueueSource, type WorkerFactory, work_listeners } from './worker_factory.js';
 import {
   type BatchHandler,
   type BatchOptions,
@@ -165,6 +164,7 @@ const REDRIVE_OPTIONS = new OptionReader<RedriveOptions & { group?: unknown }>('
 export class Queue<Input = unknown, Body = Input, Result = unknown> {
   readonly name: string;
   readonly #session: Session;
+  readonly #workers: WorkerFactory;
   readonly #path: string;
   readonly #format: BodyFormat<Input, Body>;
   readonly #encode = (body: Input) => this.#format.encode(body);
@@ -172,9 +172,15 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
   readonly #encodeInTime = (body: Input) => this.#inTime(this.#format.encode(body));
 
   /** @internal */
-  constructor(session: Session, name: string, format: BodyOptions<Input, Body> | BodyFormat<Input, Body>) {
+  constructor(
+    session: Session,
+    workers: WorkerFactory,
+    name: string,
+    format: BodyOptions<Input, Body> | BodyFormat<Input, Body>,
+  ) {
     this.name = name;
     this.#session = session;
+    this.#workers = workers;
     this.#path = pathOf(name);
     this.#format = format instanceof BodyFormat ? format : new BodyFormat(format);
   }
@@ -236,7 +242,8 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
   ): MessageKind<KindInput, KindBody, KindResult> {
     checkKind(name);
     const format = this.#format.ofKind(name, FORMAT_OPTIONS.read(options));
-    return new MessageKind(name, new Queue<KindInput, KindBody, KindResult>(this.#session, this.name, format), format);
+    const queue = new Queue<KindInput, KindBody, KindResult>(this.#session, this.#workers, this.name, format);
+    return new MessageKind(name, queue, format);
   }
 
   /** Returns the object for a sender that numbers its messages, such as the relay of an outbox. It makes no request. */
@@ -293,7 +300,7 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
 
   /** `own_handlers` are the functions of the application that `handler` calls. */
   #startWorker<Each>(
-    { decode, handler }: { decode: WorkSource<Each>['decode']; handler: MessageHandler<Each> },
+    { decode, handler }: { decode: QueueSource<Each>['decode']; handler: MessageHandler<Each> },
     own_handlers: readonly object[],
     options: WorkOptions<Each>,
   ): Worker {
@@ -303,7 +310,7 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
     const prefetch = readPrefetch(options.prefetch);
     this.#session.checkUsable();
     for (const each of own_handlers) work_listeners.get(each)?.(this.#session, this.name);
-    return new QueueWorker({ session: this.#session, queue: this.name, decode }, handler, { ...options, prefetch });
+    return this.#workers.work({ session: this.#session, queue: this.name, decode }, handler, { ...options, prefetch });
   }
 
   /**
@@ -327,7 +334,7 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
       queue: this.name,
       decode: (json: MessageJson) => this.#format.decode(json),
     };
-    return new BatchWorker(source, handler, { ...read, size, waitMs, concurrency });
+    return this.#workers.workBatch(source, handler, { ...read, size, waitMs, concurrency });
   }
 
   /** Leases messages. The caller must settle or extend each one before its lease expires. */
@@ -584,7 +591,7 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
 shareClass(Queue, 'Queue');
 
 /** Throws `invalid_argument` if the format could never decode a message. */
-function decoderOf<Body>(format: Decoder<Body>): WorkSource<Body>['decode'] {
+function decoderOf<Body>(format: Decoder<Body>): QueueSource<Body>['decode'] {
   format.checkDecodable();
   return (json) => format.decode(json);
 }

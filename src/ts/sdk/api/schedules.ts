@@ -3,7 +3,8 @@
 import { argumentError } from '../base/errors.js';
 import { checkFinite, OptionReader, optionsObject } from '../base/options.js';
 import { type BodyFormat, bytesOf, encodeBytes } from '../formats/body.js';
-import { type MessageJson, type Outcome, toCamelCase } from '../formats/wire.js';
+import type { Outcome } from '../formats/group_status.js';
+import { type MessageJson, toCamelCase } from '../formats/wire.js';
 import type { MessageOptions } from '../sending/outgoing.js';
 import { toOutgoingLater } from '../sending/send_calls.js';
 

@@ -3,8 +3,6 @@
  * comments. The build fails if their names or types differ from those in `common/queue_api/queue_settings.ts`.
  */
 import type { MessageKind } from './kind.js';
-import type { StoredMessage } from './message.js';
-import type { StatusDetails } from './status.js';
 
 /** The settings of a queue that a group may override. */
 export interface GroupSettings {
@@ -237,54 +235,6 @@ export interface TenantInfo {
 export type PurgeFilter =
   | { readonly tenant: string; readonly key?: string }
   | { readonly tenant?: string; readonly key: string };
-
-/** A message in a listing, with its state in one group. */
-export interface ListedMessage<Body = unknown> extends StoredMessage<Body>, StatusDetails {
-  readonly group: string;
-  readonly state: 'ready' | 'in_flight' | 'delayed' | 'dead';
-  readonly attempts: number;
-  /** The last error of a dead letter. */
-  readonly reason: string | undefined;
-}
-
-/** The options that all listings of messages and dead letters take. */
-export interface ListingOptions {
-  /**
-   * Selects the messages whose body, key or a header's value has this text of 1 to 256 bytes, ignoring the case of ASCII
-   * letters. The server scans the messages, so a large queue takes longer. It needs feature level 6.
-   */
-  readonly contains?: string | undefined;
-  /** Selects the messages of this kind. The server scans the messages, as for `contains`. It needs feature level 7. */
-  readonly kind?: string | undefined;
-  /** Stops the listing, which then rejects with `aborted`. */
-  readonly signal?: AbortSignal | undefined;
-}
-
-/** Options of `Queue.peek`. */
-export interface PeekOptions extends ListingOptions {
-  /** @default 'default' */
-  readonly group?: string | undefined;
-  /** @default 'ready', or 'delayed' with `waitingStep` */
-  readonly state?: 'ready' | 'in_flight' | 'delayed' | undefined;
-  /** Selects the workflows that wait at the step of this name. It needs feature level 5. */
-  readonly waitingStep?: string | undefined;
-  /** Selects the messages with this key. */
-  readonly key?: string | undefined;
-  /** Selects the messages of this tenant. Without it, `key` selects among the messages that have none. */
-  readonly tenant?: string | undefined;
-}
-
-/** Options of `Queue.deadLetters`. */
-export interface DeadLetterOptions extends ListingOptions {
-  /** @default all groups */
-  readonly group?: string | undefined;
-  /** Selects the dead letters with this key. */
-  readonly key?: string | undefined;
-  /** Selects the dead letters of this tenant. Without it, `key` selects among those that have none. */
-  readonly tenant?: string | undefined;
-  /** Selects the dead letters whose last error, without its stack, contains this text. */
-  readonly reason?: string | undefined;
-}
 
 /** Selects dead letters by id, by a text that their last error contains, or all of them. Without `group` it applies to every group. */
 export type DeadLetterSelection = { readonly group?: string; readonly reason?: string } & (

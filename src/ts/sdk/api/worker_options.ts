@@ -1,6 +1,7 @@
 /** The public types of workers. */
 import { argumentError } from '../base/errors.js';
-import { ignoreOption, OptionReader } from '../base/options.js';
+import { ignoreOption } from '../base/options.js';
+import type { CloseOptions } from '../session/close_options.js';
 import type { Message } from './message.js';
 
 // biome-ignore lint/suspicious/noConfusingVoidType: a handler that postpones its message returns what that call returns
@@ -106,17 +107,6 @@ export interface BatchOptions<Body = unknown> extends Omit<WorkOptions<Body>, 'o
   readonly concurrency?: number | undefined;
 }
 
-/** Options of `Client.close` and `Worker.close`. */
-export interface CloseOptions {
-  /**
-   * How long to wait for running handlers. After that their signals fire and their messages are released. The
-   * call then waits at most 3 s more for a server that does not answer. With this option, a workflow is released as
-   * soon as its running steps are recorded.
-   * @default no limit besides each worker's `timeoutMs`
-   */
-  readonly timeoutMs?: number | undefined;
-}
-
 /** Throws `invalid_argument` for a generator function. Calling it runs none of its code, which would look like success. */
 export function checkNotGenerator(call: string, handler: object): void {
   // Unlike `util.types`, the tag also identifies a bound function.
@@ -139,18 +129,6 @@ export function readLeaseThread(given: unknown): boolean {
   if (typeof given === 'boolean') return given;
   if (given !== undefined && given !== '') ignoreOption('leaseThread', given, 'true or false');
   return true;
-}
-
-const CLOSE_OPTIONS = new OptionReader<CloseOptions>('close', { timeoutMs: 'number' });
-
-/** Reads the time limit of a `close`, which is Infinity if there is none. */
-export function closeTimeoutOf(options: CloseOptions | undefined): number {
-  const given: unknown = CLOSE_OPTIONS.read<CloseOptions>(options).timeoutMs;
-  if (given === undefined || given === '') return Number.POSITIVE_INFINITY;
-  const timeout_ms = Number(given);
-  if (!Number.isNaN(timeout_ms)) return Math.max(timeout_ms, 0);
-  // A wrong value, such as NaN from an unset variable, must not interrupt the handlers.
-  return ignoreOption('timeoutMs', given, 'a number of milliseconds') ?? Number.POSITIVE_INFINITY;
 }
 
 /** A running `Queue.work` or `Queue.workBatch`. It keeps the process alive until it is closed. */

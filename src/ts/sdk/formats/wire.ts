@@ -3,8 +3,8 @@
 import type { BinaryBody } from '../../common/encoding/binary_body.js';
 import type { MessageJson as ApiMessage } from '../../common/queue_api/message_fields.js';
 import { describeValue } from '../../common/text/describe.js';
-import type { GroupStatus, RecordedStep } from '../api/status.js';
 import { argumentError, PhxQueueError, type Problem, warnOnce } from '../base/errors.js';
+import type { GroupStatus, RecordedStep } from './group_status.js';
 
 /** As milliseconds this is in 1973, and as seconds in the year 5138. */
 const PLAUSIBLE_INSTANT_MS_MIN = 1e11;
@@ -46,17 +46,6 @@ export interface StepJson {
   readonly repeats?: readonly { readonly name_hash: string; readonly count: number }[];
   readonly abort_requested?: boolean;
 }
-
-/** How a group has finished with a message. It is `unknown` if the message was settled below feature level 3. */
-export type Outcome =
-  | 'acknowledged'
-  | 'dead_lettered'
-  | 'aborted'
-  | 'replaced'
-  | 'expired'
-  | 'purged'
-  | 'skipped'
-  | 'unknown';
 
 /** The status of a message in one group. */
 export interface StatusJson

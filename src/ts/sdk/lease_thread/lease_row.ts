@@ -1,5 +1,5 @@
 import type { ReceivedJson } from '../formats/wire.js';
-import type { Handle } from '../transport/handles.js';
+import type { Handle } from '../transport/handle.js';
 import { ReceivedRecord } from '../transport/received_record.js';
 import { Row, writeText } from './memory.js';
 

@@ -1,12 +1,12 @@
 /** What the calls of `inbox.claim` mean for the settlement of their message. */
 import { argumentError } from '../base/errors.js';
-import type { Action } from '../workflows/actions.js';
+import type { StepAction } from './workflow_run.js';
 
 /** One call of `inbox.claim` with work. */
 export interface ClaimCall {
   /** Equal for calls with the same name in the same step. */
   readonly key: string;
-  readonly action: Action | undefined;
+  readonly action: StepAction | undefined;
 }
 
 /** An error, in an object because any value can be thrown. */
@@ -40,7 +40,7 @@ export class Claims {
   }
 
   /** Returns why the message must not be acknowledged, or with `step`, why that step must not be recorded. */
-  findProblem(step?: Action): Problem | undefined {
+  findProblem(step?: StepAction): Problem | undefined {
     const counts = ({ action }: ClaimCall): boolean =>
       step === undefined ? action?.timeout === undefined : action === step;
     if (![...this.running].some(counts)) return [...this.#failures.values()].find(counts);

@@ -6,12 +6,12 @@ import { argumentError, isTransient, mayLackField, PhxQueueError, warnOnce, with
 import { LEASE_MS_MAX } from '../base/limits.js';
 import type { ReceivedJson, ResultJson } from '../formats/wire.js';
 import type { LeaseRow } from '../lease_thread/lease_row.js';
-import type { Execution } from '../workflows/execution.js';
-import type { StepClock } from '../workflows/source.js';
 import type { Claims } from './claims.js';
 import { withLog } from './outcome.js';
 import { isUnexplained, type Repeater } from './repeater.js';
 import type { Settler } from './settler.js';
+import type { StepClock } from './step_clock.js';
+import type { WorkflowRun } from './workflow_run.js';
 
 /** A handler starts only if at least this share of its lease is left. */
 const FRESH_SHARE = 1 / 2;
@@ -67,7 +67,7 @@ export class Lease {
   /** The messages that the ack sends, as the HTTP API takes them. A promise stands for one whose schema still runs. */
   sends: (object | Promise<object>)[] | undefined;
   /** Set once the application has used `message.step`. */
-  execution: Execution | undefined;
+  execution: WorkflowRun | undefined;
   /** How long other handlers may have kept this message's handler from running. */
   blocked_ms = 0;
   /** Restarts the handler's time limit with each step. */

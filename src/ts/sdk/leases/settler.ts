@@ -8,7 +8,7 @@ import { BATCH_MESSAGES_MAX } from '../base/limits.js';
 import { ConditionVariable, pause, trafficTask } from '../base/waiting.js';
 import { type ReceivedJson, type ResultJson, resultsOf } from '../formats/wire.js';
 import { type CallName, PlainAcks } from '../transport/calls.js';
-import type { Handle } from '../transport/handles.js';
+import type { Handle } from '../transport/handle.js';
 import { ReceivedRecord } from '../transport/received_record.js';
 import { RETRY_BACKOFF } from '../transport/request.js';
 import type { Transport } from '../transport/transport.js';

@@ -2,12 +2,12 @@
 
 import { NameCheck } from '../../common/options/option_check.js';
 import { OUTBOX_ID, OUTBOX_ID_HEADER } from '../../common/queue_api/message_fields.js';
-import { queue_events } from '../api/events.js';
-import { removeHandledId } from '../api/outbox_ids.js';
 import { optionsObject } from '../base/options.js';
 import type { EncodedBody } from '../formats/body.js';
+import { removeHandledId } from './handled_ids.js';
 import { copyOptions, MESSAGE_NAMES, type MessageOptions, type Outgoing, toOutgoing } from './outgoing.js';
 import type { SendDestination } from './send_calls.js';
+import { send_events } from './send_events.js';
 
 const OPTIONS_CHECK = new NameCheck('sendOnAck option', MESSAGE_NAMES);
 /** The message gets its id only in its queue, which the sender never learns. */
@@ -43,7 +43,7 @@ export function toForwarded<Input>(
   const outbox_id = headers[OUTBOX_ID_HEADER];
   if (typeof outbox_id === 'string' && OUTBOX_ID.test(outbox_id)) delete headers[OUTBOX_ID_HEADER];
   removeHandledId(headers, queue);
-  if (queue_events.send.active) queue_events.send.publish({ queue, url, key, headers, outcome: OUTCOME });
+  if (send_events.active) send_events.publish({ queue, url, key, headers, outcome: OUTCOME });
   const sent = Object.keys(headers).length > 0 ? options : { ...options, headers: undefined };
   const finish = (encoded: EncodedBody): Outgoing => ({ given: encoded.given, ...toOutgoing(encoded, sent) });
   const encoded = encode(body);

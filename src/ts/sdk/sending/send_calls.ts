@@ -1,10 +1,10 @@
 import { shareErrorClass } from '../../common/copies.js';
 import { NameCheck } from '../../common/options/option_check.js';
-import { queue_events } from '../api/events.js';
 import { argumentError, PhxQueueError } from '../base/errors.js';
 import { OptionReader, optionsObject, readSignal } from '../base/options.js';
 import type { EncodedBody } from '../formats/body.js';
 import { copyOptions, MESSAGE_NAMES, type MessageOptions, type Outgoing, toOutgoing } from './outgoing.js';
+import { send_events } from './send_events.js';
 import type { SentMessage } from './send_request.js';
 import { type Outcomes, onlyOutcome, type QueueSender } from './sender.js';
 
@@ -61,7 +61,7 @@ export function sendOne<Input>(to: SendDestination<Input>, body: Input, given: S
   const signal = readSignal(options.signal);
   const { sender } = to;
   let outcomes: Outcomes | Promise<Outcomes>;
-  if (queue_events.send.active || sender.addOne === undefined) outcomes = submit(to, [body], [options], signal);
+  if (send_events.active || sender.addOne === undefined) outcomes = submit(to, [body], [options], signal);
   else {
     const encoded = to.encode(body);
     if (!(encoded instanceof Promise)) return sender.addOne(toOutgoing(encoded, options), signal);
@@ -109,7 +109,7 @@ function submit<Input>(
   options: readonly MessageOptions[],
   signal: AbortSignal | undefined,
 ): Outcomes | Promise<Outcomes> {
-  if (!queue_events.send.active) return to.sender.add(prepare(to, bodies, options), signal);
+  if (!send_events.active) return to.sender.add(prepare(to, bodies, options), signal);
   let start: (outcomes: Promise<Outcomes>) => void = () => undefined;
   const started = new Promise<Outcomes>((resolve) => {
     start = resolve;
@@ -119,7 +119,7 @@ function submit<Input>(
     const outcome = started.then((outcomes) => outcomes[at] ?? Promise.reject(new Error('no outcome')));
     outcome.catch(() => undefined);
     const event = { queue: to.queue, url: to.url, key: copy.key, headers: copy.headers, outcome };
-    queue_events.send.publish(event);
+    send_events.publish(event);
     return copy;
   });
   start(new Promise((resolve) => resolve(to.sender.add(prepare(to, bodies, traced), signal))));

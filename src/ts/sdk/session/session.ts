@@ -2,7 +2,6 @@
 import { randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
 import type { Logger } from '../../common/diagnostics/logger.js';
-import { type CloseOptions, closeTimeoutOf } from '../api/worker_options.js';
 import { now, startTimeLimit, startTimer, stopTimer } from '../base/clock.js';
 import { abortError, closedError, PhxQueueError } from '../base/errors.js';
 import { CLOSE_GRACE_MS } from '../base/limits.js';
@@ -13,6 +12,7 @@ import { MissingUrlTransport, missingUrlError } from '../transport/missing_url.j
 import type { RequestOptions } from '../transport/request.js';
 import { FOLLOW_POLLS_MAX, PollSlots } from '../transport/slots.js';
 import type { Transport } from '../transport/transport.js';
+import { type CloseOptions, closeTimeoutOf } from './close_options.js';
 import { Isolation } from './isolation.js';
 import { QueueLink, type ReceiveRequest, releaseAll } from './link.js';
 import { type OwnCalls, untilClosed } from './own_calls.js';

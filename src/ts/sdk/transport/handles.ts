@@ -1,42 +1,15 @@
 /** The SDK's side of the extension `records`: the handles of one stream, and the compact form of its calls. */
-import { messageIdFormatter, receiptFormatter } from '../../common/queue_api/id_formats.js';
 import { FrameKind } from '../../common/stream/stream_frames.js';
 import { ACK_RECORDS, HANDLES_MAX, OUTCOMES, type Outcomes } from '../../common/stream/stream_records.js';
 import type { FramePart, HandleFields } from '../../common/stream/stream_versions.js';
 import type { Problem } from '../base/errors.js';
 import type { ResultJson } from '../formats/wire.js';
 import { type CallName, CheckedSends, PlainAcks } from './calls.js';
+import { Handle } from './handle.js';
 import { ReceivedRecord, readRecords } from './received_record.js';
 import { encodeRecords } from './record_writer.js';
 
 const ACKNOWLEDGED: ResultJson = { ok: true };
-
-/** A queue, or a group of one, that a node has opened for one stream. */
-export class Handle {
-  readonly number: number;
-  /** Undefined once the node has closed the handle. Its ids and receipts stay valid. */
-  owner: Handles | undefined;
-  readonly #fields: Required<HandleFields>;
-  /** By partition. */
-  readonly #id_formats: ((id: number) => string)[] = [];
-  readonly #receipt_formats: ((id: number, lease: number) => string)[] = [];
-
-  constructor(owner: Handles, number: number, fields: HandleFields) {
-    this.owner = owner;
-    this.number = number;
-    this.#fields = { nonce: 0, cluster_id: 0, queue_uid: 0, group_id: 0, ...fields };
-  }
-
-  formatId(partition: number, id: number): string {
-    this.#id_formats[partition] ??= messageIdFormatter(this.#fields, partition);
-    return this.#id_formats[partition](id);
-  }
-
-  formatReceipt(partition: number, id: number, lease: number): string {
-    this.#receipt_formats[partition] ??= receiptFormatter(this.#fields, this.#fields.group_id, partition);
-    return this.#receipt_formats[partition](id, lease);
-  }
-}
 
 /** A call in its compact form. */
 export interface CompactCall {

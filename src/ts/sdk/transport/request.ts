@@ -8,9 +8,10 @@ import { abortError, closedError, isTransient, PhxQueueError, withOutcome } from
 import { newId } from '../base/ids.js';
 import { onAbort, pause } from '../base/waiting.js';
 import { pathOf } from '../formats/wire.js';
+import type { Attempt, Receiving, Target } from './attempt.js';
 import { bodyLengthOf } from './calls.js';
 import { diagnose, isTlsFailure } from './connector.js';
-import type { Attempt, Endpoint, Receiving, Target } from './endpoint.js';
+import type { Endpoint } from './endpoint.js';
 import { messagesOf } from './large_calls.js';
 import type { Servers } from './servers.js';
 import { type Slot, Slots } from './slots.js';

@@ -7,9 +7,10 @@ import type { FramePart, StreamVersion } from '../../common/stream/stream_versio
 import { now, stallGraceMs } from '../base/clock.js';
 import { abortError, PhxQueueError } from '../base/errors.js';
 import { onAbort } from '../base/waiting.js';
+import type { Attempt, Subscription } from './attempt.js';
 import type { CallName } from './calls.js';
-import type { Attempt, Subscription } from './endpoint.js';
-import type { CompactCall, Handle, Handles } from './handles.js';
+import type { Handle } from './handle.js';
+import type { CompactCall, Handles } from './handles.js';
 import { badReply, type ReplyHead, readPayload, readReply } from './reply.js';
 
 /** The server's clock may run faster than this one. A wait that it reports counts only with this share. */

@@ -1,81 +1,18 @@
 /** Runs the application's code inside a step, and tells from which step a call comes. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { OUTBOX_ID_HEADER } from '../../common/queue_api/message_fields.js';
-import { handled_messages } from '../api/outbox_ids.js';
 import { excuseBlock } from '../base/blocks.js';
 import { now, startTimer, stopTimer } from '../base/clock.js';
 import { PhxQueueError } from '../base/errors.js';
-import { onAbort } from '../base/waiting.js';
 import type { Lease } from '../leases/lease.js';
-import type { Call } from './call.js';
+import { handled_messages } from '../sending/handled_ids.js';
+import { Action, type Call } from './call.js';
 import { mistake } from './errors.js';
 import { RunningSteps } from './running_steps.js';
 import type { StepSource } from './source.js';
 
 /** Identifies the action whose code runs. It is a symbol, because timers and sockets retain it. */
 const current_action = new AsyncLocalStorage<symbol>();
-
-/** One call of the function of `step.run`, or one iteration over the children of a spawn. */
-export class Action {
-  readonly call: Call;
-  /** The calls that this action's code has made, also through further actions. */
-  readonly nested_calls: Call[] = [];
-  /** Set once the time of this action, or of one around it, is over, or a step inside it has stopped the run. */
-  timeout: PhxQueueError | undefined;
-  /** Set once this action's own code has called `inbox.claim`. */
-  has_claim = false;
-  /** For each of those claims that was new: a function that tells whether its transaction is still open. */
-  readonly transactions: (() => boolean | Promise<boolean>)[] = [];
-  readonly #lease: Lease;
-  readonly #timeout_listeners: ((error: PhxQueueError) => void)[] = [];
-  readonly #cleanups: (() => void)[] = [];
-  #signal: AbortSignal | undefined;
-  #loss_signal: AbortSignal | undefined;
-
-  constructor(call: Call, lease: Lease) {
-    this.call = call;
-    this.#lease = lease;
-  }
-
-  /** Fires like `message.signal`, and when the action's time is over. It is created on demand, because it is expensive. */
-  get signal(): AbortSignal {
-    // Reading the message's signal also makes the server report a revoked lease at once.
-    const { signal } = this.#lease;
-    this.#signal ??= this.call.is_abortable ? this.#withTimeout(signal) : this.loss_signal;
-    return this.#signal;
-  }
-
-  /** Fires once the action's value can no longer be recorded. */
-  get loss_signal(): AbortSignal {
-    this.#loss_signal ??= this.#withTimeout(this.#lease.loss_signal);
-    return this.#loss_signal;
-  }
-
-  /** Calls `listener` when the action's time is over. */
-  onTimeout(listener: (error: PhxQueueError) => void): void {
-    if (this.timeout === undefined) this.#timeout_listeners.push(listener);
-    else listener(this.timeout);
-  }
-
-  /** Ends the action's time. */
-  timeOut(error: PhxQueueError): void {
-    this.timeout ??= error;
-    for (const listener of this.#timeout_listeners.splice(0)) listener(error);
-  }
-
-  /** Detaches the action from the signals of its message. */
-  close(): void {
-    for (const cleanUp of this.#cleanups.splice(0)) cleanUp();
-  }
-
-  #withTimeout(signal: AbortSignal): AbortSignal {
-    const controller = new AbortController();
-    if (signal.aborted) controller.abort(signal.reason);
-    else this.#cleanups.push(onAbort(signal, () => controller.abort(signal.reason)));
-    this.onTimeout((error) => controller.abort(error));
-    return controller.signal;
-  }
-}
 
 /** The actions of one run. */
 export class Actions {

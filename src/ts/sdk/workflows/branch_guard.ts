@@ -2,11 +2,11 @@
 import { hash } from 'node:crypto';
 import { PhxQueueError } from '../base/errors.js';
 import { pause } from '../base/waiting.js';
+import type { StepClock } from '../leases/step_clock.js';
 import type { Call } from './call.js';
 import { asMistake, hasUncertainClass, type NextCall } from './errors.js';
 import type { Journal } from './journal.js';
 import type { JournalWriter } from './journal_writer.js';
-import type { StepClock } from './source.js';
 
 /** How long an action waits for the expected call, which another branch may make after some I/O outside steps. */
 const PATIENCE_MS = 3_000;

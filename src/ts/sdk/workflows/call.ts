@@ -1,5 +1,8 @@
-/** One call of a method of `message.step`. */
-import type { Action } from './actions.js';
+/** One call of a method of `message.step`, and the action that runs its code. An action may make further calls. */
+import type { PhxQueueError } from '../base/errors.js';
+import { onAbort } from '../base/waiting.js';
+import type { Lease } from '../leases/lease.js';
+import type { StepAction } from '../leases/workflow_run.js';
 
 /** The kind of the entry that a call records. `continueAsNew` records none. */
 export type CallKind = 'run' | 'spawn' | 'sleep' | 'signal' | 'any_signal' | 'join' | 'invoke' | 'continue';
@@ -77,5 +80,63 @@ export class StepCall<Value> implements Call {
     // That handler does not count as an `await`.
     this.promise.is_awaited = is_awaited;
     this.#reject(error);
+  }
+}
+
+/** One call of the function of `step.run`, or one iteration over the children of a spawn. */
+export class Action implements StepAction {
+  readonly call: Call;
+  /** The calls that this action's code has made, also through further actions. */
+  readonly nested_calls: Call[] = [];
+  timeout: PhxQueueError | undefined;
+  has_claim = false;
+  readonly transactions: (() => boolean | Promise<boolean>)[] = [];
+  readonly #lease: Lease;
+  readonly #timeout_listeners: ((error: PhxQueueError) => void)[] = [];
+  readonly #cleanups: (() => void)[] = [];
+  #signal: AbortSignal | undefined;
+  #loss_signal: AbortSignal | undefined;
+
+  constructor(call: Call, lease: Lease) {
+    this.call = call;
+    this.#lease = lease;
+  }
+
+  /** Fires like `message.signal`, and when the action's time is over. It is created on demand, because it is expensive. */
+  get signal(): AbortSignal {
+    // Reading the message's signal also makes the server report a revoked lease at once.
+    const { signal } = this.#lease;
+    this.#signal ??= this.call.is_abortable ? this.#withTimeout(signal) : this.loss_signal;
+    return this.#signal;
+  }
+
+  get loss_signal(): AbortSignal {
+    this.#loss_signal ??= this.#withTimeout(this.#lease.loss_signal);
+    return this.#loss_signal;
+  }
+
+  /** Calls `listener` when the action's time is over. */
+  onTimeout(listener: (error: PhxQueueError) => void): void {
+    if (this.timeout === undefined) this.#timeout_listeners.push(listener);
+    else listener(this.timeout);
+  }
+
+  /** Ends the action's time. */
+  timeOut(error: PhxQueueError): void {
+    this.timeout ??= error;
+    for (const listener of this.#timeout_listeners.splice(0)) listener(error);
+  }
+
+  /** Detaches the action from the signals of its message. */
+  close(): void {
+    for (const cleanUp of this.#cleanups.splice(0)) cleanUp();
+  }
+
+  #withTimeout(signal: AbortSignal): AbortSignal {
+    const controller = new AbortController();
+    if (signal.aborted) controller.abort(signal.reason);
+    else this.#cleanups.push(onAbort(signal, () => controller.abort(signal.reason)));
+    this.onTimeout((error) => controller.abort(error));
+    return controller.signal;
   }
 }

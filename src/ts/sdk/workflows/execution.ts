@@ -2,10 +2,12 @@
 import { isFull, isNonRetryable, PhxQueueError } from '../base/errors.js';
 import { ConditionVariable, endOfTurn, oncePerTurn } from '../base/waiting.js';
 import type { Lease } from '../leases/lease.js';
+import { StepClock } from '../leases/step_clock.js';
+import type { WorkflowRun } from '../leases/workflow_run.js';
 import { Abort, abortFailure, isAbortError } from './abort.js';
-import { type Action, Actions } from './actions.js';
+import { Actions } from './actions.js';
 import { BranchGuard, divergenceError } from './branch_guard.js';
-import { type Call, type CallKind, StepCall } from './call.js';
+import { type Action, type Call, type CallKind, StepCall } from './call.js';
 import { CallRules } from './call_rules.js';
 import {
   type ErrorSummary,
@@ -29,7 +31,7 @@ import {
 } from './journal_writer.js';
 import { OutcomeOrder } from './outcome_order.js';
 import { ReactionTimer } from './reaction_timer.js';
-import { StepClock, type StepSource } from './source.js';
+import type { StepSource } from './source.js';
 import { StepStarts } from './step_starts.js';
 import { Stop } from './stop.js';
 import { decodeValue } from './values.js';
@@ -47,7 +49,7 @@ interface Restart {
 }
 
 /** Schedules the steps of one delivery. */
-export class Execution {
+export class Execution implements WorkflowRun {
   readonly source: StepSource;
   readonly journal: Journal;
   readonly actions: Actions;
@@ -110,12 +112,10 @@ export class Execution {
     this.#reaction = new ReactionTimer(lease.step_clock, this.#schedule);
   }
 
-  /** Whether the handler has called a step. Merely reading `message.step` does not make it a workflow. */
   get has_steps(): boolean {
     return this.#rules.has_names;
   }
 
-  /** Whether the journal keeps an abort until a call takes it. A nack then counts as usual. */
   get keeps_abort_pending(): boolean {
     return this.#abort.is_enabled && this.#has_journal;
   }
@@ -126,7 +126,6 @@ export class Execution {
     return is_reset ? 1 : this.#lease.json.attempt;
   }
 
-  /** The value of `message.lastAttempt` for the code that reads this. */
   get last_attempt(): boolean {
     return this.#failures.lastAttemptIn(this.actions.current) ?? this.#is_last_attempt;
   }
@@ -283,7 +282,6 @@ export class Execution {
     checkNotSettled(this.#lease);
   }
 
-  /** Lets the steps finish that a returning handler has left behind. It throws if the ack would skip a failure or a wait. */
   async afterReturn(): Promise<void> {
     const { failures } = this.#end(false);
     this.#skipWait();
@@ -294,7 +292,6 @@ export class Execution {
     this.#rules.noteSuccess();
   }
 
-  /** Lets the running steps of a handler that has thrown be recorded, and tells the server which step has failed. */
   async afterError(error: unknown): Promise<void> {
     this.#end(true);
     const lease = this.#lease;
@@ -307,12 +304,10 @@ export class Execution {
     if (step !== undefined || is_aborted) await this.#writer.writeEnd(step, is_aborted);
   }
 
-  /** Whether a handler that ends with this error has given in to an abort. */
   isAbort(error: unknown): boolean {
     return isAbortError(error) && (this.#abort.is_enabled || error instanceof StepFailedError);
   }
 
-  /** Whether every later run would end with this error too, so that a retry is useless. */
   isLasting(error: unknown): boolean {
     if (this.#failures.since(0).some((each) => each.is_recorded && each.error === error)) return true;
     // The queue of an `invoke` may exist by the next attempt.

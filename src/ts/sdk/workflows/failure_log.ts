@@ -1,8 +1,7 @@
 /** The failures that one run has seen. A final one is recorded if the handler continues, so that it cannot be undone. */
 import { isNonRetryable, PhxQueueError } from '../base/errors.js';
 import { type Abort, isAbortError } from './abort.js';
-import type { Action } from './actions.js';
-import { type Call, outerOf } from './call.js';
+import { type Action, type Call, outerOf } from './call.js';
 import { isBuiltIn } from './error_classes.js';
 import {
   type ErrorSummary,

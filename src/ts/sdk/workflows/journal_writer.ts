@@ -7,10 +7,11 @@ import { asPhxQueueError, isFull, isTransient, PhxQueueError } from '../base/err
 import { endOfTurn, pause } from '../base/waiting.js';
 import { pathOf } from '../formats/wire.js';
 import type { Lease } from '../leases/lease.js';
+import type { StepClock } from '../leases/step_clock.js';
 import type { Session } from '../session/session.js';
 import { asMistake, isTooOld, toUpgradeError } from './errors.js';
 import type { EntryJson } from './journal.js';
-import type { StepClock, StepSource } from './source.js';
+import type { StepSource } from './source.js';
 
 /** The pauses between the repetitions of a request. */
 const REPEAT_BACKOFF: BackoffLimits = { first_ms: 5, longest_ms: 500 };

@@ -1,6 +1,6 @@
 /** Delays a suspension after a final failure, which would hide the error from a handler that is still in a `finally` block. */
 import { startTimer, stopTimer } from '../base/clock.js';
-import type { StepClock } from './source.js';
+import type { StepClock } from '../leases/step_clock.js';
 
 /** How long a handler gets to end or to continue. */
 const REACTION_MS = 1_000;

@@ -3,13 +3,11 @@ import { stepKey } from '../../common/queue_api/identity.js';
 import { RETRY_FIELDS } from '../../common/queue_api/message_fields.js';
 import { describeValue } from '../../common/text/describe.js';
 import { errorMessage } from '../../errors.js';
-import type { RunOptions, StepContext, StepRetry } from '../api/step.js';
 import { argumentError, isNonRetryable, NonRetryableError, PhxQueueError } from '../base/errors.js';
 import { checkRange, DELAY_MS_MAX } from '../base/limits.js';
 import { OptionReader, readTimeout } from '../base/options.js';
 import { isAbortError } from './abort.js';
-import type { Action } from './actions.js';
-import { type Call, outerOf } from './call.js';
+import { type Action, type Call, outerOf } from './call.js';
 import {
   checkingArguments,
   isMistake,
@@ -22,6 +20,7 @@ import {
 import type { Execution } from './execution.js';
 import type { EntryJson } from './journal.js';
 import type { WriteReply } from './journal_writer.js';
+import type { RunOptions, StepContext, StepRetry } from './run_options.js';
 import { encodeValue } from './values.js';
 
 type Retry = Readonly<Record<keyof StepRetry, number>>;

@@ -1,5 +1,4 @@
 /** What a workflow's run needs from its message and from its worker. */
-import { now } from '../base/clock.js';
 import type { Lease } from '../leases/lease.js';
 import type { Session } from '../session/session.js';
 
@@ -27,36 +26,4 @@ export interface WorkerState {
   writes_without_space: number;
   /** Gives the slot of a message to others. Returns false if too many messages take no slot already. */
   freeSlot(lease: Lease): boolean;
-}
-
-/** Tells a worker how long a handler has gone without progress. The messages of a batch share one. */
-export class StepClock {
-  /** The number of requests that have failed, and are being repeated. */
-  repetitions = 0;
-  #stops = 0;
-  #restarted_ms = Number.NEGATIVE_INFINITY;
-  /** The handler's leases, until the lease thread has learnt that their time can restart. */
-  readonly #leases: Lease[];
-
-  constructor(leases: Lease[] = []) {
-    this.#leases = leases;
-  }
-
-  /** Stops the handler's time until `restart`. */
-  stop(): void {
-    for (const lease of this.#leases.splice(0)) lease.row?.noteSteps();
-    this.#stops += 1;
-    this.#restarted_ms = now();
-  }
-
-  /** Restarts the handler's time. */
-  restart(): void {
-    this.#stops -= 1;
-    this.#restarted_ms = now();
-  }
-
-  /** When the handler's time has last restarted, by `now()`. A worker that closes must not repeat a request for ever. */
-  restartedMs(is_closing: boolean): number {
-    return this.#stops > 0 && !(is_closing && this.repetitions > 0) ? now() : this.#restarted_ms;
-  }
 }

@@ -5,8 +5,8 @@ import type { BatchHandler } from '../api/worker_options.js';
 import { now } from '../base/clock.js';
 import { PhxQueueError } from '../base/errors.js';
 import { expiryError } from '../leases/lease.js';
-import type { Execution } from '../workflows/execution.js';
-import { StepClock } from '../workflows/source.js';
+import { StepClock } from '../leases/step_clock.js';
+import type { WorkflowRun } from '../leases/workflow_run.js';
 import { type Delivery, type HandlerRunner, isLasting, renew } from './handler_runner.js';
 import type { Held } from './lease_keeper.js';
 
@@ -99,7 +99,7 @@ export async function runBatch<Body>(
 /** Waits for the steps that the handler has left running, if there are any. */
 function endSteps<Body>(
   batch: readonly Delivery<Body>[],
-  end: (execution: Execution) => Promise<void>,
+  end: (execution: WorkflowRun) => Promise<void>,
 ): Promise<unknown> | undefined {
   const stepping = batch.filter(({ held: { lease } }) => lease.execution && lease.abort_reason === undefined);
   if (stepping.length === 0) return undefined;

@@ -2,7 +2,7 @@ import { Backoff, type BackoffLimits } from '../../common/time/backoff.js';
 import { now } from '../base/clock.js';
 import { isFull, PhxQueueError } from '../base/errors.js';
 import { pause } from '../base/waiting.js';
-import { StepClock } from '../workflows/source.js';
+import { StepClock } from '../leases/step_clock.js';
 import type { Held, LeaseKeeper } from './lease_keeper.js';
 
 /** The pauses between the attempts of an ack whose messages have no room. */

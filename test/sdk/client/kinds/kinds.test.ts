@@ -2,7 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { z } from 'zod';
 import { type Message, type PhxQueueError, textCodec } from '../../../../src/ts/index.js';
-import { work_listeners } from '../../../../src/ts/sdk/working/worker.js';
+import { work_listeners } from '../../../../src/ts/sdk/api/worker_factory.js';
 import { skipWaits } from '../../../../src/ts/testing.js';
 import { like } from '../../../support/like.js';
 import { nodeInProcess } from '../../../support/node.js';

@@ -1,0 +1,137 @@
+/** The status of a message in one group, as applications see it. `StatusJson` is its form in the HTTP API. */
+
+/** A failed attempt. */
+export interface FailedAttempt {
+  readonly attempt: number;
+  readonly at: Date;
+  /** The error, with its causes and its stack. */
+  readonly reason: string;
+}
+
+/** A finished step of a workflow. */
+export interface RecordedStep {
+  readonly name: string;
+  /** `signal` stands for `waitFor`, `any_signal` for `waitForAny`, and `failure` for a recorded failure of any call. */
+  readonly kind: 'run' | 'sleep' | 'signal' | 'spawn' | 'join' | 'any_signal' | 'invoke' | 'failure';
+  /** What the step has resolved to. */
+  readonly value?: unknown;
+  readonly at: Date;
+}
+
+/** A step with its own `retry` that has failed, and is not finished. */
+export interface RetryingStep {
+  readonly name: string;
+  /** The attempts that have failed. */
+  readonly attempts: number;
+  /** The end of its backoff. */
+  readonly dueAt: Date;
+  /** Its last error. */
+  readonly error: { readonly name: string; readonly message: string; readonly code?: string | number };
+}
+
+/** The workflow that has spawned a message. */
+export type MessageParent = Readonly<{ queue: string; group: string; id: string }>;
+
+/** The progress of a workflow's children. */
+export interface ChildCounts {
+  readonly total: number;
+  readonly acknowledged: number;
+  /** The children with any other outcome. */
+  readonly failed: number;
+}
+
+/** The parts of a status that a message has only if they apply. */
+export interface StatusDetails {
+  /** Set once the group is done with the message. */
+  readonly outcome?: Outcome;
+  /** Set after `abort`, while a handler holds the message or cleans up, and if its workflow then fails for good. */
+  readonly abortRequested?: boolean;
+  /** With the outcome `replaced`: the id of the last message of its series. */
+  readonly replacedBy?: string;
+  /** When the last attempt began, if the queue has `keepResults`. */
+  readonly startedAt?: Date;
+  /** When the last attempt or an abort ended the message, if the queue has `keepResults`. */
+  readonly finishedAt?: Date;
+  /** Why no worker has the message yet. */
+  readonly waitingFor?:
+    | 'delay'
+    | 'retry'
+    | 'key'
+    | 'dead_letter'
+    | 'tenant'
+    | 'rate'
+    | 'pause'
+    | 'concurrency'
+    | 'worker'
+    | 'sleep'
+    | 'signal'
+    | 'children'
+    | 'hold';
+  /** With `waitingFor: 'dead_letter'`: the id of the dead letter that blocks the message's key. */
+  readonly blockedBy?: string;
+  /** Set for a dead letter that blocks the later messages of its key, because of `strictOrder`. */
+  readonly blocksKey?: boolean;
+  /** The name of the step that a workflow has been running for a second or more. A failover loses it for a while. */
+  readonly runningStep?: string;
+  /** The name of the step at which a workflow waits. */
+  readonly waitingStep?: string;
+  /** The name of the step with whose error the last attempt has ended. */
+  readonly failedStep?: string;
+  /** The names of the signals for which a `waitForAny` waits. Listings lack them. */
+  readonly awaitedSignals?: readonly string[];
+  /** The steps that are between their own attempts. Listings lack them. */
+  readonly retries?: readonly RetryingStep[];
+  /** How often a workflow has continued as new, or was redriven from a step. Listings lack it. */
+  readonly generation?: number;
+  /** The value with which a workflow has last continued as new. Listings lack it. */
+  readonly carried?: unknown;
+  /** A workflow's finished steps, oldest first. Listings lack them. */
+  readonly steps?: readonly RecordedStep[];
+  /** Set if the reply had no space for the steps. */
+  readonly stepsOmitted?: boolean;
+  /** The signals that no wait has read yet. No wait will read a `late` one. Listings lack them. */
+  readonly signals?: readonly { readonly name: string; readonly at: Date; readonly late?: boolean }[];
+  /** The number of signals that the group lacks, because it had too many unread ones. Listings lack it. */
+  readonly missedSignals?: number;
+  readonly children?: ChildCounts;
+  /** The number of children that the workflow waits for, and that are dead letters. Redrive or drop them. */
+  readonly deadChildren?: number;
+  /** The number of children that a redrive has replaced, and that must end before the workflow runs. */
+  readonly replacedChildren?: number;
+  /** The end of the delay, the backoff, the lease, the hold or a workflow's wait. */
+  readonly dueAt?: Date;
+  /** The last five failed attempts, oldest first. */
+  readonly errors?: readonly FailedAttempt[];
+  /** Set if the server had no space for some errors. */
+  readonly errorsOmitted?: boolean;
+  /** The name of the worker that holds the lease. A failover loses it. */
+  readonly worker?: string;
+  /** The last value that a handler has passed to `message.progress`, until the ack. A failover loses it. */
+  readonly progress?: unknown;
+}
+
+/** The status of a message in one group. */
+export interface GroupStatus<Result = unknown> extends StatusDetails {
+  readonly group: string;
+  readonly state: 'ready' | 'in_flight' | 'delayed' | 'dead' | 'settled';
+  readonly attempts: number;
+  /** Set if a workflow has spawned the message. */
+  readonly parent?: MessageParent | undefined;
+  /** The last error of a dead letter, without its stack, or the reason of an abort. */
+  readonly reason?: string;
+  /** The handler's return value. A result that is not JSON, from a worker without this SDK, is a string or a Buffer. */
+  readonly result?: Result;
+  /** Why the handler's return value was not stored. */
+  readonly resultOmitted?: 'too_large' | 'not_encodable' | 'no_space';
+}
+
+/** How a group has finished with a message. It is `unknown` if the message was settled below feature level 3. */
+export type Outcome =
+  | 'acknowledged'
+  | 'dead_lettered'
+  | 'aborted'
+  | 'replaced'
+  | 'expired'
+  | 'purged'
+  | 'skipped'
+  | 'unknown';

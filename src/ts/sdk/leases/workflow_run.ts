@@ -1,0 +1,38 @@
+/** What workers and the inbox need to know of a workflow. `Execution` and `Action` in `workflows/` implement it. */
+import type { PhxQueueError } from '../base/errors.js';
+
+/** One run of a handler that has used `message.step`. */
+export interface WorkflowRun {
+  /** `current` is the action whose code reads it. It is undefined outside of steps. */
+  readonly actions: { readonly current: StepAction | undefined };
+  /** `versionOf` returns the version of a step, which is part of its idempotency key. */
+  readonly journal: { versionOf(name: string): string };
+  /** Whether the handler has called a step. Merely reading `message.step` does not make it a workflow. */
+  readonly has_steps: boolean;
+  /** Whether the journal keeps an abort until a call takes it. A nack then counts as usual. */
+  readonly keeps_abort_pending: boolean;
+  /** The value of `message.lastAttempt` for the code that reads this. */
+  readonly last_attempt: boolean;
+  /** Lets the steps finish that a returning handler has left behind. It throws if the ack would skip a failure or a wait. */
+  afterReturn(): Promise<void>;
+  /** Lets the running steps of a handler that has thrown be recorded, and tells the server which step has failed. */
+  afterError(error: unknown): Promise<void>;
+  /** Whether a handler that ends with this error has given in to an abort. */
+  isAbort(error: unknown): boolean;
+  /** Whether every later run would end with this error too, so that a retry is useless. */
+  isLasting(error: unknown): boolean;
+}
+
+/** The application's code inside one attempt of a step. */
+export interface StepAction {
+  /** The call of `message.step` that runs this action. */
+  readonly call: { readonly name: string };
+  /** Set once the time of this action, or of one around it, is over, or a step inside it has stopped the run. */
+  readonly timeout: PhxQueueError | undefined;
+  /** Fires once the action's value can no longer be recorded. */
+  readonly loss_signal: AbortSignal;
+  /** Set once this action's own code has called `inbox.claim`. */
+  has_claim: boolean;
+  /** For each of those claims that was new: a function that tells whether its transaction is still open. */
+  readonly transactions: (() => boolean | Promise<boolean>)[];
+}
