@@ -3,7 +3,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import test from 'ava';
 import { LeaseRow } from '../../src/ts/sdk/lease_thread/lease_row.js';
 import { Receive, Row, TEXT_BYTES, writeText } from '../../src/ts/sdk/lease_thread/memory.js';
-import { HeldLeases } from '../../src/ts/sdk/lease_thread/program/kept_leases.js';
+import { KeptLeases } from '../../src/ts/sdk/lease_thread/program/kept_leases.js';
 import type { Outcome } from '../../src/ts/sdk/lease_thread/program/queue_calls.js';
 import { UnreadDeliveries } from '../../src/ts/sdk/lease_thread/program/unread_deliveries.js';
 
@@ -24,10 +24,10 @@ function scriptedCalls(outcomes: Outcome[]) {
 function oneLease(...outcomes: Outcome[]) {
   const { requests, settle } = scriptedCalls(outcomes);
   const page = { numbers: new Float64Array(Row.LENGTH), texts: Buffer.alloc(TEXT_BYTES) };
-  const [row, held] = [new LeaseRow(page.numbers, page.texts, 0), new HeldLeases({ settle } as never, TIMEOUT_MS)];
-  held.addPage(page);
+  const [row, kept] = [new LeaseRow(page.numbers, page.texts, 0), new KeptLeases({ settle } as never, TIMEOUT_MS)];
+  kept.addPage(page);
   row.fill({ receipt: 'a' } as never, LEASE_MS, LEASE_MS);
-  return { requests, row, check: (now_ms: number) => turn(held.keep(blockAt(now_ms))) };
+  return { requests, row, check: (now_ms: number) => turn(kept.keep(blockAt(now_ms))) };
 }
 
 function oneReceive(deliveries: Record<string, string[]>, ...outcomes: Outcome[]) {

@@ -41,6 +41,57 @@ export const PATCHES: readonly Patch[] = [
     outdated: "database, 'next_batch')",
     replacement: "database, 'phxqueue.next_rows(')",
   },
+  {
+    file: 'test/sdk/client/kinds.test.ts',
+    private_name: '`work_listeners` has moved.',
+    outdated: 'sdk/working/worker.js',
+    replacement: 'sdk/api/worker_factory.js',
+  },
+  {
+    file: 'test/sdk/client/options.test.ts',
+    private_name: '`closeTimeoutOf` has moved.',
+    outdated: 'sdk/working/worker_options.js',
+    replacement: 'sdk/session/close_options.js',
+  },
+  {
+    file: 'test/sdk/client/lease.test.ts',
+    private_name: '`LeaseKeeper.hold` is now `keep`.',
+    is_repeated: true,
+    outdated: 'keeper.hold(',
+    replacement: 'keeper.keep(',
+  },
+  {
+    file: 'test/sdk/sending_ack.test.ts',
+    private_name: '`LeaseKeeper.hold` is now `keep`.',
+    outdated: 'keeper.hold(',
+    replacement: 'keeper.keep(',
+  },
+  {
+    file: 'test/sdk/lease_thread.test.ts',
+    private_name: '`HeldLeases` is now `KeptLeases`.',
+    is_repeated: true,
+    outdated: 'HeldLeases',
+    replacement: 'KeptLeases',
+  },
+  {
+    file: 'test/sdk/client/short_limits.test.ts',
+    private_name: '`Receiving.held_ms` is now `subscribed_ms`.',
+    outdated: 'held_ms',
+    replacement: 'subscribed_ms',
+  },
+  {
+    file: 'test/sdk/stream/calls.test.ts',
+    private_name: '`Receiving.held_ms` is now `subscribed_ms`.',
+    outdated: 'held_ms',
+    replacement: 'subscribed_ms',
+  },
+  {
+    file: 'test/sdk/stream/recovery.test.ts',
+    private_name: '`Receiving.held_ms` is now `subscribed_ms`.',
+    is_repeated: true,
+    outdated: 'held_ms',
+    replacement: 'subscribed_ms',
+  },
 ];
 
 /**

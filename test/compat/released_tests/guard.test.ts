@@ -114,6 +114,12 @@ test('a patch replaces literal text, which must occur exactly once in its file',
   t.throws(() => rewritten(t, text, [of_product]), { message: /no such test/ });
 });
 
+test('a patch of a private name may replace every occurrence, but needs at least one', (t) => {
+  const patch: Patch = { file: COMPILED, private_name: 'renamed', is_repeated: true, outdated: 'a', replacement: 'b' };
+  t.is(rewritten(t, 'a(a)', [patch]), 'b(b)');
+  t.throws(() => rewritten(t, 'c', [patch]), { message: /lacks this text: a/ });
+});
+
 test('the paths of a TypeScript module follow its move, after the patches', (t) => {
   const moves = { 'src/ts/common/timers.ts': 'src/ts/time/clock.ts' };
   const using = (module: string, name: string): string => `

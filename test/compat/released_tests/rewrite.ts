@@ -8,13 +8,13 @@ type Reason =
   /** The wrong result that the release gave, and that its test expects. */
   | { readonly wrong_result: string }
   /** A private name that the test uses, and that has changed. Such a patch leaves the expectations as they are. */
-  | { readonly private_name: string };
+  | { readonly private_name: string; readonly is_repeated?: true };
 
 /** Replaces one piece of a release's test. */
 export type Patch = Reason & {
   /** The path of the test or of its helper in the release. */
   readonly file: string;
-  /** The release's exact text, which must occur once in the file. */
+  /** The release's exact text, which must occur once in the file, unless `is_repeated` is set. */
   readonly outdated: string;
   readonly replacement: string;
 };
@@ -40,9 +40,11 @@ export function rewrite(root: string, files: readonly string[], patches: readonl
   }
 }
 
-function applyPatch(text: string, { file, outdated, replacement }: Patch): string {
+function applyPatch(text: string, patch: Patch): string {
+  const { file, outdated, replacement } = patch;
   const at = text.indexOf(outdated);
   assert.ok(at >= 0, `cannot patch ${file}, which lacks this text: ${outdated}`);
+  if ('is_repeated' in patch) return text.split(outdated).join(replacement);
   assert.ok(at === text.lastIndexOf(outdated), `cannot patch ${file}, which repeats this text: ${outdated}`);
   return text.slice(0, at) + replacement + text.slice(at + outdated.length);
 }

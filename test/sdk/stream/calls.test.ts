@@ -63,7 +63,7 @@ function startStream(t: ExecutionContext) {
       return Object(delivery).messages.length;
     };
     const subscription: Subscription = { credit: () => worker.slots, onDelivery, onCredit: undefined };
-    const receiving = { subscription, max: slots, held_ms: 0, leased_ms: 0 };
+    const receiving = { subscription, max: slots, subscribed_ms: 0, leased_ms: 0 };
     const outcome = call(FrameKind.SUBSCRIBE, { max: slots }, { receiving });
     await take();
     const free = (count: number): void => {

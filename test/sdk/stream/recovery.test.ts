@@ -106,8 +106,8 @@ test('the search for lost deliveries offers the remaining credit, and ends at a 
   const limits: unknown[] = [];
   const call = async (_name: object, { receiving, onRepeat }: RequestOptions) => {
     // The first request loses its stream, and is repeated.
-    if (receiving?.held_ms === 0) {
-      receiving.held_ms = 1;
+    if (receiving?.subscribed_ms === 0) {
+      receiving.subscribed_ms = 1;
       onRepeat?.(0);
     }
     limits.push(receiving?.max);

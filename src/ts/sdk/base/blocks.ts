@@ -7,7 +7,7 @@ const CHECK_MS = 100;
 /** The handlers of one worker. */
 export interface Handlers {
   readonly timeout_ms: number;
-  /** Whether the worker holds no message. */
+  /** Whether the worker keeps no message. */
   readonly is_idle: boolean;
   /** Counts the calls of the handler that are running, and adds one if any has ended after this time. */
   countCalls(since_ms: number): number;

@@ -32,7 +32,7 @@ export const Row = {
 
 /** The numbers of a worker's receive. Its text is the first request id. */
 export const Receive = {
-  /** 0 without a receive, and new after each delivery. The thread negates it to claim all unread deliveries. */
+  /** 0 without a receive, and new after each delivery. The thread negates it to reserve all unread deliveries. */
   VERSION: 0,
   /** The number of channels that the worker has accepted. */
   CHANNELS: 1,

@@ -13,10 +13,10 @@ import type { Settler } from './settler.js';
 import type { StepClock } from './step_clock.js';
 import type { WorkflowRun } from './workflow_run.js';
 
-/** A handler starts only if at least this share of its lease is left. */
-const FRESH_SHARE = 1 / 2;
+/** A handler starts only if at least this fraction of its lease is left. */
+const FRESH_FRACTION = 1 / 2;
 /** The share that must be left for certain. It is smaller, so that the default lease outlasts a long poll. */
-const CERTAIN_SHARE = 1 / 4;
+const CERTAIN_FRACTION = 1 / 4;
 /** A handler starts at most this long after the server has last said that its message is not aborted or cancelled. */
 const CONFIRMED_MS_MAX = 100;
 
@@ -179,7 +179,7 @@ export class Lease {
   /** Whether enough of the lease is left to start a handler. */
   isFresh(now_ms: number): boolean {
     const { lease_ms, until_ms, certain_until_ms } = this;
-    return until_ms - now_ms >= lease_ms * FRESH_SHARE && certain_until_ms - now_ms >= lease_ms * CERTAIN_SHARE;
+    return until_ms - now_ms >= lease_ms * FRESH_FRACTION && certain_until_ms - now_ms >= lease_ms * CERTAIN_FRACTION;
   }
 
   /** Whether the message has waited so briefly that a handler may start without asking the server about an abort. */

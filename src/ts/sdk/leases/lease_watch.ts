@@ -15,7 +15,7 @@ interface Notices {
   readonly aborted?: readonly number[];
 }
 
-/** One call on the stream watches the leases of a queue whose handlers use their `signal`, or that are held for long. */
+/** One call on the stream watches the leases of a queue whose handlers use their `signal`, or that are kept for long. */
 export class LeaseWatch {
   readonly #transport: Transport;
   readonly #queue: string;

@@ -6,8 +6,8 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { now, startTimer, stopTimer } from '../base/clock.js';
 
-/** A handler gets this share of a time limit in which to end after its `close` has resolved, up to a maximum. */
-const MARGIN_SHARE = 0.1;
+/** A handler gets this fraction of a time limit in which to end after its `close` has resolved, up to a maximum. */
+const MARGIN_FRACTION = 0.1;
 const MARGIN_MS_MAX = 1_000;
 
 /** The time limit of a call. */
@@ -72,7 +72,7 @@ export function untilClosedInCall(closed: Promise<void>, call: Call, timeout_ms:
 }
 
 function withoutMargin(timeout_ms: number): number {
-  return timeout_ms - Math.min(MARGIN_MS_MAX, timeout_ms * MARGIN_SHARE);
+  return timeout_ms - Math.min(MARGIN_MS_MAX, timeout_ms * MARGIN_FRACTION);
 }
 
 /** Returns a promise that reports an `await` of itself or of a promise derived from it, but no plain callback. */

@@ -53,7 +53,7 @@ export class Isolation {
     const call = { count };
     this.#shared.add(call);
     this.#noteProgress();
-    if (!this.is_sharing) void this.#share();
+    if (!this.is_sharing) void this.#continueSharing();
     await this.changes.until(() => closing.aborted || this.#may_start_suspects);
     await handle();
     if (this.#shared.delete(call)) this.#noteProgress();
@@ -85,7 +85,7 @@ export class Isolation {
     this.changes.notify();
   }
 
-  async #share(): Promise<void> {
+  async #continueSharing(): Promise<void> {
     this.is_sharing = true;
     for (const worker of this.workers) worker.stopReceiving();
     await this.within(WAIT_PERIODS * this.#pause_ms, () => ![...this.workers].some((worker) => worker.is_at_risk));

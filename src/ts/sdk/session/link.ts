@@ -133,7 +133,7 @@ export class QueueLink {
     const receiving: Receiving = {
       subscription,
       max: request.max ?? 1,
-      held_ms: 0,
+      subscribed_ms: 0,
       leased_ms: began_ms,
       is_timed: false,
     };
@@ -143,7 +143,7 @@ export class QueueLink {
       releaseChannels();
       if (subscriber === undefined) return { ...body, wait_ms };
       receiving.max = Math.max(1, subscriber.credit());
-      if (receiving.held_ms > 0) missing = receiving.max;
+      if (receiving.subscribed_ms > 0) missing = receiving.max;
       return { ...body, wait_ms, max: receiving.max };
     };
     const options = { body: first, onRepeat, repeatable: true, waitMs: request.wait_ms, signal, receiving };
@@ -177,7 +177,7 @@ export class QueueLink {
     }
   }
 
-  /** Makes workers ask the server about each message that they hold before they start it. */
+  /** Makes workers ask the server about each message that they keep before they start it. */
   noteEndedMessages(): void {
     this.#settlers.ended_ms = now();
   }

@@ -279,7 +279,7 @@ export class Session {
     this.#received.push(received);
   }
 
-  /** A lease holds its message, so ended ones may be at most about as many as open ones. */
+  /** A lease retains its message, so ended ones may be at most about as many as open ones. */
   #forgetEndedLeases(): void {
     const open = this.#received.map(({ queue, leases }) => ({ queue, leases: leases.filter(isOpen) }));
     this.#received = open.filter(({ leases }) => leases.length > 0);

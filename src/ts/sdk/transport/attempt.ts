@@ -10,7 +10,7 @@ export interface Subscription {
   readonly onDelivery: (reply: unknown, channel?: number) => number;
   /** Reports that this many channels may deliver from now on. Without it, the stream accepts none. */
   readonly onChannels?: (count: number) => void;
-  /** Set while a stream holds the subscription. Call it when `credit` has risen. */
+  /** Set while a stream carries the subscription. Call it when `credit` has risen. */
   onCredit: (() => void) | undefined;
 }
 
@@ -20,7 +20,7 @@ export interface Receiving {
   /** The `max` of the current attempt. */
   max: number;
   /** How long the subscription has lasted. That time does not count against the time limit of the retries. */
-  held_ms: number;
+  subscribed_ms: number;
   /** The leases of the reply began no earlier than this. */
   leased_ms: number;
   /** Whether the server has said how long it waited, so that `leased_ms` is close to the real time. */

@@ -82,7 +82,7 @@ export class Request {
   #id: string | undefined;
   #patience_ms: number;
   /** How long a subscription had lasted at the latest failure. That time does not count. */
-  #held_ms = 0;
+  #subscribed_ms = 0;
   #is_unknown = false;
   /** Set once the cluster is known to apply this change at most once. */
   #is_recorded = false;
@@ -119,7 +119,7 @@ export class Request {
   }
 
   get #until_ms(): number {
-    return this.#began_ms + this.#wait_ms + (this.#options.timeoutMs ?? this.#servers.timeout_ms) + this.#held_ms;
+    return this.#began_ms + this.#wait_ms + (this.#options.timeoutMs ?? this.#servers.timeout_ms) + this.#subscribed_ms;
   }
 
   get #signal(): AbortSignal | undefined {
@@ -264,22 +264,22 @@ export class Request {
     let left_ms = this.#until_ms - now();
     // The time has passed while the process was stalled, so the request gets one more attempt.
     if (left_ms < -STALL_MS_MIN && !this.#is_unknown) left_ms = Math.min(this.#servers.timeout_ms, failover_ms);
-    const share_ms = this.#shareOf(left_ms, is_moved);
+    const turn_ms = this.#turnMs(left_ms, is_moved);
     // Two attempts of a receive could lease different messages, and two long polls would each wait in full.
     const may_overlap = this.#wait_ms === 0 && this.#options.receiving === undefined;
-    if (!may_overlap && share_ms < left_ms && this.#hasUntried(is_moved)) left_ms = share_ms;
+    if (!may_overlap && turn_ms < left_ms && this.#hasUntried(is_moved)) left_ms = turn_ms;
     if (is_moved) {
       // A request that exceeds a frame needs more time for its upload.
       const frames = Math.max(1, bodyLengthOf(messagesOf(this.#body)) / STREAM_JSON_BYTES_MAX);
       left_ms = Math.min(left_ms, this.#wait_ms + frames * LEADER_PATIENCE_MS);
     }
     const timeout_ms = Math.max(1, Math.min(this.#wait_ms + this.#patience_ms, left_ms, TIMER_MS_MAX));
-    const overdue_ms = may_overlap && share_ms < timeout_ms ? share_ms : undefined;
+    const overdue_ms = may_overlap && turn_ms < timeout_ms ? turn_ms : undefined;
     return { endpoint, address_changes: endpoint.address_changes, is_moved, timeout_ms, overdue_ms, slot };
   }
 
   /** The part of `left_ms` after which the next server must be asked, so that a silent one cannot use up all of it. */
-  #shareOf(left_ms: number, is_moved: boolean): number {
+  #turnMs(left_ms: number, is_moved: boolean): number {
     const { is_hurried, has_answered } = this.#servers;
     if (!is_hurried || !this.#is_repeatable || (has_answered && !this.#hasUntried(is_moved)))
       return Number.POSITIVE_INFINITY;
@@ -308,7 +308,7 @@ export class Request {
     if (!(error instanceof PhxQueueError)) throw error;
     const servers = this.#servers;
     this.#is_unknown ||= error.outcomeUnknown;
-    this.#held_ms = this.#options.receiving?.held_ms ?? 0;
+    this.#subscribed_ms = this.#options.receiving?.subscribed_ms ?? 0;
     if (servers.closing.signal.aborted) throw closedError(this.#is_unknown);
     // A broken proxy or another program may answer at one address only. The SDK splits a request after status 413.
     const tries_next = error.code === 'bad_reply' && error.status !== 413 && this.#attempts + 1 < servers.round_length;

@@ -26,7 +26,7 @@ export interface Slot {
 /** A semaphore that serves its callers in order. A caller is the function that gets the slot. */
 export class Slots {
   readonly #count: number;
-  readonly #holders = new Set<() => void>();
+  readonly #owners = new Set<() => void>();
   readonly #waiters = new Set<() => void>();
 
   constructor(count: number) {
@@ -40,7 +40,7 @@ export class Slots {
 
   /** Whether a further caller would have to wait. */
   get is_full(): boolean {
-    return this.#holders.size >= this.#count;
+    return this.#owners.size >= this.#count;
   }
 
   /** Waits for a slot. Resolves to undefined if the time passes or a signal aborts first. */
@@ -57,20 +57,20 @@ export class Slots {
   /** Calls `start` once it has a slot, which may be at once. */
   enter(start: () => void): void {
     if (!this.is_full) {
-      this.#holders.add(start);
+      this.#owners.add(start);
       start();
     } else this.#waiters.add(start);
   }
 
   /** Frees the slot of a caller, or ends its wait. A second call does nothing. */
   leave(start: () => void): void {
-    if (this.#waiters.delete(start) || !this.#holders.delete(start)) return;
+    if (this.#waiters.delete(start) || !this.#owners.delete(start)) return;
     const [next] = this.#waiters;
     if (next === undefined) return;
     this.#waiters.delete(next);
-    this.#holders.add(next);
+    this.#owners.add(next);
     // Callers that fail at once would otherwise overflow the stack.
-    void Promise.resolve().then(() => this.#holders.has(next) && next());
+    void Promise.resolve().then(() => this.#owners.has(next) && next());
   }
 }
 

@@ -13,8 +13,8 @@ import type { Handle } from './handle.js';
 import type { CompactCall, Handles } from './handles.js';
 import { badReply, type ReplyHead, readPayload, readReply } from './reply.js';
 
-/** The server's clock may run faster than this one. A wait that it reports counts only with this share. */
-const CLOCK_SHARE = 0.999;
+/** The server's clock may run faster than this one. A wait that it reports counts only with this fraction. */
+const CLOCK_FRACTION = 0.999;
 /** How long an aborted subscription waits for its last reply, which may have messages. */
 const CANCEL_MS = 1_000;
 const NO_BYTES = Buffer.alloc(0);
@@ -116,7 +116,7 @@ export class StreamCall {
     while (this.#limits.length > 1 && (this.#limits[0]?.limit ?? 0) < (part.limit ?? 0)) this.#limits.shift();
     const sent_ms = this.#limits[0]?.sent_ms ?? this.#began_ms;
     if (receiving !== undefined) {
-      receiving.leased_ms = Math.min(now(), sent_ms + (part.waited_ms ?? 0) * CLOCK_SHARE);
+      receiving.leased_ms = Math.min(now(), sent_ms + (part.waited_ms ?? 0) * CLOCK_FRACTION);
       receiving.is_timed = Boolean(part.waited_ms);
     }
     const reply = this.#read(part);
@@ -202,7 +202,7 @@ export class StreamCall {
   #finish(): void {
     const { receiving } = this.attempt;
     if (receiving?.subscription !== undefined) {
-      receiving.held_ms += now() - this.#began_ms;
+      receiving.subscribed_ms += now() - this.#began_ms;
       receiving.subscription.onCredit = undefined;
     }
     this.#forgetSignal?.();

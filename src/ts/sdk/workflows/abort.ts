@@ -30,7 +30,7 @@ export class Abort {
   /** The number of the first failure with the abort's error. It is Infinity until the handler has got that. */
   #first_failure = -1;
   /** The calls that the abort has stopped, and has yet to fail. */
-  readonly #held: Call[] = [];
+  readonly #deferred: Call[] = [];
 
   /** `is_pending` says that the delivery has come with an abort, which an earlier worker has asked to get. */
   constructor(lease: Lease, throws_abort: boolean, is_pending: boolean) {
@@ -49,18 +49,19 @@ export class Abort {
     return this.#first_failure >= 0;
   }
 
-  get holds_calls(): boolean {
-    return this.#held.length > 0;
+  /** Whether `takeDeferred` has any calls to return. */
+  get has_deferred_calls(): boolean {
+    return this.#deferred.length > 0;
   }
 
   /** Keeps a call whose action the abort has ended, or has kept from starting. */
-  hold(call: Call): void {
-    this.#held.push(call);
+  defer(call: Call): void {
+    this.#deferred.push(call);
   }
 
-  /** Returns the calls of `hold`, and forgets them. */
-  takeHeld(): Call[] {
-    return this.#held.splice(0);
+  /** Returns the calls of `defer`, and forgets them. */
+  takeDeferred(): Call[] {
+    return this.#deferred.splice(0);
   }
 
   /** Whether a call must fail together with the one that has taken the abort. Any later call belongs to the clean-up. */

@@ -54,7 +54,7 @@ export class CallRules {
   }
 
   /** Takes the name of a call, and returns its entry if the journal has one. Throws for a wrong call. */
-  claim(call: Call, journal: Journal): Entry | undefined {
+  register(call: Call, journal: Journal): Entry | undefined {
     const { name, kind, parent } = call;
     if (parent?.timeout !== undefined) throw parent.timeout;
     checkingArguments(() => checkName(kind === 'signal' ? kind : 'step', name));

@@ -327,7 +327,7 @@ export class Execution implements WorkflowRun {
     this.#open.add(call);
     if (call.kind !== 'run') this.#schedule();
     try {
-      const recorded = this.#rules.claim(call, this.journal);
+      const recorded = this.#rules.register(call, this.journal);
       const entry = recorded ?? this.journal.add(await this.#perform(call, perform));
       const is_new = recorded === undefined;
       // No other reply to this run can come in the same turn, so the outcome needs no turn of its own.
@@ -431,13 +431,13 @@ export class Execution implements WorkflowRun {
     const loss = this.#loss;
     if (loss !== undefined && !isMistake(caught) && this.#stop.atLoss(call, loss, this.#ending?.has_thrown)) return;
     if (this.isStop(caught) && caught !== loss) {
-      if (call.parent === undefined) return void this.#stop.hold(call);
+      if (call.parent === undefined) return void this.#stop.defer(call);
       // The action around the call must be able to end, but neither its outcome nor its further steps may count.
       call.parent.timeOut(caught);
       return void call.reject(caught, false);
     }
     const is_abort = this.#abort.is_enabled && call.parent === undefined && isAbortError(caught);
-    if (is_abort && this.#abort.is_due) return void this.#abort.hold(call);
+    if (is_abort && this.#abort.is_due) return void this.#abort.defer(call);
     const error = is_abort ? this.#abort.takeFor(call.name) : caught;
     const deliver = (): void => {
       const { abort_reason, settlement, may_ack } = this.#lease;
@@ -482,7 +482,7 @@ export class Execution implements WorkflowRun {
   /** A run whose calls are all running needs no turn. */
   #scheduleIfNeeded(): void {
     const may_leave = this.#waits.size > 0 || this.#stop.error !== undefined || this.#is_ending;
-    if (may_leave || this.#abort.holds_calls || !this.#order.is_empty) this.#schedule();
+    if (may_leave || this.#abort.has_deferred_calls || !this.#order.is_empty) this.#schedule();
   }
 
   /** The handler runs until it blocks between two turns. */
@@ -512,7 +512,8 @@ export class Execution implements WorkflowRun {
 
   /** Decides what happens once no action runs and no outcome is left to deliver. */
   #whenIdle(): void {
-    if (this.#abort.holds_calls && this.#waits.all.every(({ call }) => call.is_abortable)) return void this.#failHeld();
+    if (this.#abort.has_deferred_calls && this.#waits.all.every(({ call }) => call.is_abortable))
+      return void this.#failDeferred();
     const ending = this.#ending;
     const has_failed = ending !== undefined && (ending.has_thrown || this.#findProblemOfEnd(ending.failures));
     if (this.#reaction.is_running && this.#stop.error !== undefined) return;
@@ -542,8 +543,8 @@ export class Execution implements WorkflowRun {
     if (refusal !== undefined) this.#stop.fail(refusal);
   }
 
-  #failHeld(): void {
-    for (const call of this.#abort.takeHeld()) this.#noteError(call, this.#abort.takeFor(call.name));
+  #failDeferred(): void {
+    for (const call of this.#abort.takeDeferred()) this.#noteError(call, this.#abort.takeFor(call.name));
     this.#schedule();
   }
 
@@ -628,7 +629,7 @@ export class Execution implements WorkflowRun {
     if (lease.is_kept && lease.cannot_wait_in === undefined) return void lease.onSuspended?.(undefined);
     for (const pending of this.#waits.all) this.#waits.fail(pending, error);
     this.#failRestart(error);
-    for (const call of this.#abort.takeHeld()) this.#stop.hold(call);
+    for (const call of this.#abort.takeDeferred()) this.#stop.defer(call);
     this.#stop.rejectCalls(error);
   }
 

@@ -132,7 +132,7 @@ export class JournalWriter {
     return this.#request(route, REQUESTS_MAX, getFields);
   }
 
-  /** Repeats a read while a worker holds the lease, so that no `catch` takes an outage for a failure. */
+  /** Repeats a read while a worker keeps the lease, so that no `catch` takes an outage for a failure. */
   async read<Reply>(request: () => Promise<Reply>): Promise<Reply> {
     const [lease, backoff] = [this.#lease, new Backoff(REPEAT_BACKOFF)];
     for (;;) {

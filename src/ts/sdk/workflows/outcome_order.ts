@@ -8,7 +8,7 @@ interface Ready {
   readonly deliver: () => void;
 }
 
-/** Holds the outcomes that the handler has yet to get. Entries go by their index, and unrecorded failures go last. */
+/** Queues the outcomes that the handler has yet to get. Entries go by their index, and unrecorded failures go last. */
 export class OutcomeOrder {
   /** Sorted by index. */
   readonly #ready: Ready[] = [];

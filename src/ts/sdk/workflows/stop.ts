@@ -66,7 +66,7 @@ export class Stop {
     if (!has_handler_thrown) this.ruleOutAckIfLost(may_suspend ? 'release' : 'nack');
     if (!may_suspend || call.parent !== undefined) return false;
     this.fail(loss);
-    this.hold(call);
+    this.defer(call);
     return true;
   }
 
@@ -86,7 +86,7 @@ export class Stop {
   }
 
   /** Keeps a call that has met the stop. */
-  hold(call: Call): void {
+  defer(call: Call): void {
     this.#calls.push(call);
   }
 

@@ -8,13 +8,13 @@ import { expiryError } from '../leases/lease.js';
 import { StepClock } from '../leases/step_clock.js';
 import type { WorkflowRun } from '../leases/workflow_run.js';
 import { type Delivery, type HandlerRunner, isLasting, renew } from './handler_runner.js';
-import type { Held } from './lease_keeper.js';
+import type { KeptLease } from './lease_keeper.js';
 
 /** Consecutive messages of one key, or one message without a key. */
 export interface KeyRun<Body> {
-  readonly helds: readonly Held[];
+  readonly kept_leases: readonly KeptLease[];
   readonly isWanted: () => boolean;
-  /** Gets the first messages of `helds`, as far as they were handled. It is called once their settlements have begun. */
+  /** Gets the first messages of `kept_leases`, as far as they were handled. It is called once their settlements have begun. */
   readonly resolve: (handled: readonly Delivery<Body>[]) => void;
 }
 
@@ -26,21 +26,21 @@ export async function runBatch<Body>(
 ): Promise<void> {
   const scope = runner.newScope();
   const decoding: (Delivery<Body> | Promise<Delivery<Body>>)[] = [];
-  for (const { helds } of runs) for (const held of helds) decoding.push(runner.deliver(held, scope));
+  for (const { kept_leases } of runs) for (const kept of kept_leases) decoding.push(runner.deliver(kept, scope));
   // Promises are a large part of a message's cost, so a message gets none here or below unless it must wait.
   const decoded = decoding.every(isDecoded) ? decoding : await Promise.all(decoding);
   const checked_ms = now();
   // An extension also reveals that a message was aborted or cancelled while it waited.
-  const stale = decoded.filter(({ held: { lease } }) => !lease.isFresh(checked_ms) || !lease.isConfirmed(checked_ms));
-  if (stale.length > 0) await Promise.all(stale.map(({ held }) => renew(held)));
+  const stale = decoded.filter(({ kept: { lease } }) => !lease.isFresh(checked_ms) || !lease.isConfirmed(checked_ms));
+  if (stale.length > 0) await Promise.all(stale.map(({ kept }) => renew(kept)));
   // Nothing is awaited between this check and the call, because other code could block the event loop meanwhile.
   const now_ms = now();
   const parts: [KeyRun<Body>, readonly Delivery<Body>[]][] = [];
   const batch: Delivery<Body>[] = [];
   let end = 0;
   for (const run of runs) {
-    const started = selectStarted(runner, run, decoded.slice(end, end + run.helds.length), now_ms);
-    end += run.helds.length;
+    const started = selectStarted(runner, run, decoded.slice(end, end + run.kept_leases.length), now_ms);
+    end += run.kept_leases.length;
     if (started.length > 0) parts.push([run, started]);
     for (const delivery of started) batch.push(delivery);
   }
@@ -50,30 +50,30 @@ export async function runBatch<Body>(
   /** Gets the messages that are released, because an earlier one of their key is not acknowledged. */
   let skip = (_: Delivery<Body>): void => undefined;
   try {
-    const step_clock = new StepClock(batch.map(({ held }) => held.lease));
-    for (const { held } of batch) {
-      held.lease.cannot_wait_in = 'workBatch';
-      held.lease.step_clock = step_clock;
-      runner.keeper.start(held, now_ms);
+    const step_clock = new StepClock(batch.map(({ kept }) => kept.lease));
+    for (const { kept } of batch) {
+      kept.lease.cannot_wait_in = 'workBatch';
+      kept.lease.step_clock = step_clock;
+      runner.keeper.start(kept, now_ms);
     }
     const { own_calls } = runner.keeper;
-    const marked: BatchHandler<Body> = (all) => own_calls.mark(own_calls.call(handler, all, batch[0]?.held.lease));
+    const marked: BatchHandler<Body> = (all) => own_calls.mark(own_calls.call(handler, all, batch[0]?.kept.lease));
     await untilInterrupted(batch, () => scope.runInAsyncScope(call, undefined, marked, batch, runner.url));
     await endSteps(batch, (execution) => execution.afterReturn());
   } catch (error) {
     await endSteps(batch, (execution) => execution.afterError(error))?.catch(() => undefined);
     // An error does not say which message is at fault, so it ends the attempts of a single message at most.
-    const is_dead = batch.length === 1 && batch.every(({ held }) => isLasting(held.lease, error));
+    const is_dead = batch.length === 1 && batch.every(({ kept }) => isLasting(kept.lease, error));
     settle = (delivery) => void runner.fail(delivery, error, is_dead, delivery === batch[0]);
     // The abort or loss of one message has stopped the handler, which is no failure of the others.
     const is_stopped = batch.some((delivery) => isStoppedBy(delivery, error));
     if (is_stopped) {
       settle = (each) =>
-        void (isStoppedBy(each, error) ? runner.fail(each, error, false) : each.held.lease.beginToFinish('release'));
+        void (isStoppedBy(each, error) ? runner.fail(each, error, false) : each.kept.lease.beginToFinish('release'));
     }
     // A step or an ack has given one message back, which is no failure of the others.
     if (error instanceof PhxQueueError && error.code === 'suspended') {
-      settle = ({ held }) => void held.lease.beginToFinish('release');
+      settle = ({ kept }) => void kept.lease.beginToFinish('release');
     } else if (!is_stopped) skip = (delivery) => runner.reportFailure(delivery, error, false);
   }
   const settleInOrder = async (run: KeyRun<Body>, started: readonly Delivery<Body>[]): Promise<void> => {
@@ -81,13 +81,13 @@ export async function runBatch<Body>(
     for (const delivery of started) {
       if (is_in_order) await settle(delivery, run);
       else skip(delivery);
-      is_in_order &&= delivery.held.lease.settlement === 'ack';
+      is_in_order &&= delivery.kept.lease.settlement === 'ack';
     }
     run.resolve(started);
   };
   for (const [run, started] of parts) {
     const [first] = started;
-    if (first === undefined || started.length > 1 || first.held.lease.sends) {
+    if (first === undefined || started.length > 1 || first.kept.lease.sends) {
       void settleInOrder(run, started);
     } else {
       void settle(first, run);
@@ -101,15 +101,15 @@ function endSteps<Body>(
   batch: readonly Delivery<Body>[],
   end: (execution: WorkflowRun) => Promise<void>,
 ): Promise<unknown> | undefined {
-  const stepping = batch.filter(({ held: { lease } }) => lease.execution && lease.abort_reason === undefined);
+  const stepping = batch.filter(({ kept: { lease } }) => lease.execution && lease.abort_reason === undefined);
   if (stepping.length === 0) return undefined;
   return untilInterrupted(batch, () =>
-    Promise.all(stepping.map(({ held: { lease } }) => lease.execution && end(lease.execution))),
+    Promise.all(stepping.map(({ kept: { lease } }) => lease.execution && end(lease.execution))),
   );
 }
 
 /** Whether the error is or wraps a reason to stop that concerns only this message. A timeout concerns the whole batch. */
-function isStoppedBy<Body>({ held: { lease } }: Delivery<Body>, error: unknown): boolean {
+function isStoppedBy<Body>({ kept: { lease } }: Delivery<Body>, error: unknown): boolean {
   return lease.isAbortOrLoss(error) || (error instanceof Error && lease.isAbortOrLoss(error.cause));
 }
 
@@ -124,14 +124,14 @@ function selectStarted<Body>(
   deliveries: readonly Delivery<Body>[],
   now_ms: number,
 ): readonly Delivery<Body>[] {
-  const count = deliveries.findIndex(({ held: { lease }, body_error }) => {
+  const count = deliveries.findIndex(({ kept: { lease }, body_error }) => {
     if (now_ms >= lease.certain_until_ms) lease.abort(expiryError());
     return !isWanted() || (lease.abort_reason ?? lease.abort_request ?? lease.hold_wait ?? body_error) !== undefined;
   });
   const [first] = deliveries;
   if (count === -1 || first === undefined) return deliveries;
   if (count > 0) return deliveries.slice(0, count);
-  const { abort_reason } = first.held.lease;
+  const { abort_reason } = first.kept.lease;
   const has_failed = abort_reason === undefined && first.body_error !== undefined;
   if (has_failed) runner.fail(first, first.body_error, first.is_refused);
   else if (abort_reason !== undefined && isWanted()) runner.report(abort_reason, first);
@@ -163,16 +163,16 @@ function call<Body>(handler: BatchHandler<Body>, batch: readonly Delivery<Body>[
 /** Calls `start` and waits for its result, unless the `interrupt` of a message ends the wait first. */
 function untilInterrupted<Body>(batch: readonly Delivery<Body>[], start: () => unknown): Promise<unknown> {
   return new Promise((resolve, reject) => {
-    const interruptEarlier = batch[0]?.held.interrupt;
-    const interrupt: Held['interrupt'] = (reason) => {
+    const interruptEarlier = batch[0]?.kept.interrupt;
+    const interrupt: KeptLease['interrupt'] = (reason) => {
       reject(reason);
       interruptEarlier?.(reason);
-      for (const { held } of batch) {
-        held.interrupt = undefined;
-        held.lease.abort(reason);
+      for (const { kept } of batch) {
+        kept.interrupt = undefined;
+        kept.lease.abort(reason);
       }
     };
-    for (const { held } of batch) held.interrupt = interrupt;
+    for (const { kept } of batch) kept.interrupt = interrupt;
     Promise.resolve(start()).then(resolve, reject);
   });
 }

@@ -15,7 +15,7 @@ type Hook<Body> = (error: unknown, message: Message<Body>) => unknown;
 
 /** A delivery whose nack the server has stored. */
 export interface Nacked<Body> {
-  readonly held: { readonly lease: Lease };
+  readonly kept: { readonly lease: Lease };
   readonly message: Message<Body>;
   readonly scope: AsyncResource;
   /** The error for which the worker has sent the nack. It is undefined if the handler has called `nack`. */
@@ -37,8 +37,8 @@ export class DeadLetters<Body> {
   /** Calls the hook if the nack has made a dead letter, and waits for it as long as for a handler. It never rejects. */
   async notify(nacked: Nacked<Body>): Promise<void> {
     if (!(await this.#isDeadLetter(nacked))) return;
-    const { held, message, scope, failure } = nacked;
-    const reason = held.lease.nack?.reason ?? 'the handler has called nack';
+    const { kept, message, scope, failure } = nacked;
+    const reason = kept.lease.nack?.reason ?? 'the handler has called nack';
     const error = failure === undefined ? new PhxQueueError('message_failed', reason) : failure.error;
     let timer: NodeJS.Timeout | undefined;
     try {
@@ -57,7 +57,7 @@ export class DeadLetters<Body> {
   }
 
   /** Only the server knows whether an abort or a new step has kept a last failure from making a dead letter. */
-  async #isDeadLetter({ held: { lease }, message, failure }: Nacked<Body>): Promise<boolean> {
+  async #isDeadLetter({ kept: { lease }, message, failure }: Nacked<Body>): Promise<boolean> {
     if (lease.has_ended_aborted || lease.execution?.isAbort(failure?.error)) return false;
     const is_final = lease.nack?.dead === true;
     if (!is_final && lease.json.last_attempt !== true) return false;

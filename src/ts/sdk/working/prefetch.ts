@@ -1,10 +1,10 @@
-/** The messages that a worker with the option `prefetch` holds until a slot is free. */
+/** The messages that a worker with the option `prefetch` keeps until a slot is free. */
 import { now, startTimer, stopTimer } from '../base/clock.js';
 import { PARTITIONS_MAX } from '../base/limits.js';
 import type { Lease } from '../leases/lease.js';
 import type { Delivery } from './handler_runner.js';
 import { KeyRun, type RunHost } from './key_run.js';
-import type { Held } from './lease_keeper.js';
+import type { KeptLease } from './lease_keeper.js';
 
 /** A message that has not started within this time is released, so that another worker can handle it. */
 const WAIT_MS_MAX = 1_000;
@@ -22,7 +22,7 @@ const RETURN_DELIVERIES_MAX = PARTITIONS_MAX;
 const PAUSE_MS_MAX = 3_000;
 
 interface Waiting<Body> {
-  readonly held: Held;
+  readonly kept: KeptLease;
   readonly run: PrefetchedRun<Body>;
 }
 
@@ -44,9 +44,9 @@ class PrefetchedRun<Body> extends KeyRun<Body> {
     return this.#prefetcher.pause;
   }
 
-  override onHandled(held: Held, delivery: Delivery<Body> | undefined): void {
+  override onHandled(kept: KeptLease, delivery: Delivery<Body> | undefined): void {
     this.is_running = false;
-    super.onHandled(held, delivery);
+    super.onHandled(kept, delivery);
   }
 
   override continue(): void {
@@ -54,7 +54,7 @@ class PrefetchedRun<Body> extends KeyRun<Body> {
   }
 }
 
-/** Starts a worker's messages in the order of their delivery, and decides how many it may hold beyond its slots. */
+/** Starts a worker's messages in the order of their delivery, and decides how many it may keep beyond its slots. */
 export class Prefetcher<Body> {
   /** No handler starts while this is set, because its crash would cost a message that must not wait an attempt. */
   pause: Promise<unknown> | undefined;
@@ -80,7 +80,7 @@ export class Prefetcher<Body> {
     this.#endReceive = endReceive;
   }
 
-  /** The most messages that the worker may now hold beyond its slots. */
+  /** The most messages that the worker may now keep beyond its slots. */
   get limit(): number {
     return this.#deliveries_to_resume > 0 ? 0 : this.#limit;
   }
@@ -91,8 +91,8 @@ export class Prefetcher<Body> {
       if (this.#deliveries_to_resume > 0) this.#deliveries_to_resume -= 1;
       return undefined;
     }
-    const { held, aside_count } = this.#host.runner.keeper;
-    const free_slots = Math.max(0, this.#concurrency - held.size + aside_count);
+    const { kept, aside_count } = this.#host.runner.keeper;
+    const free_slots = Math.max(0, this.#concurrency - kept.size + aside_count);
     const refused = new Set<Lease>();
     const keys = new Set<string | undefined>();
     for (const lease of leases.slice(free_slots)) {
@@ -112,7 +112,7 @@ export class Prefetcher<Body> {
     if (leases.some(mustNotWait)) this.#pauseUntil(released);
   }
 
-  /** Holds the messages of a delivery, and starts those that find a slot. */
+  /** Keeps the messages of a delivery, and starts those that find a slot. */
   add(leases: readonly Lease[]): void {
     const now_ms = now();
     const runs = new Map<string | undefined, PrefetchedRun<Body>>();
@@ -121,7 +121,7 @@ export class Prefetcher<Body> {
       const run = runs.get(key) ?? new PrefetchedRun(this.#host, this, now_ms);
       if (key !== undefined) runs.set(key, run);
       run.unstarted += 1;
-      this.#waiting.push({ held: this.#host.runner.keeper.hold(lease), run });
+      this.#waiting.push({ kept: this.#host.runner.keeper.keep(lease), run });
     }
     this.fillSlots();
     this.#watchOldest();
@@ -133,18 +133,18 @@ export class Prefetcher<Body> {
     if (this.#is_starting) return;
     this.#is_starting = true;
     const { runner } = this.#host;
-    while (runner.keeper.held.size - this.#waiting.length - runner.keeper.started_aside_count < this.#concurrency) {
+    while (runner.keeper.kept.size - this.#waiting.length - runner.keeper.started_aside_count < this.#concurrency) {
       // A handler that blocks the event loop also delays the timer.
       const now_ms = now();
       this.#giveBackOverdue(now_ms);
       const next = this.#takeNext();
       if (next === undefined) break;
       this.#starts_since_renewal += 1;
-      const { lease } = next.held;
+      const { lease } = next.kept;
       if (!this.#is_renewing && lease.abort_reason === undefined && !lease.isConfirmed(now_ms)) void this.#renewNext();
       next.run.is_running = true;
       next.run.unstarted -= 1;
-      runner.run(next.held, next.run);
+      runner.run(next.kept, next.run);
     }
     this.#is_starting = false;
   }
@@ -158,7 +158,7 @@ export class Prefetcher<Body> {
 
   /** Releases the waiting messages that a hold covers. */
   releaseCovered(): void {
-    const runs = new Set(this.#waiting.flatMap(({ held, run }) => (held.lease.hold_wait === undefined ? [] : run)));
+    const runs = new Set(this.#waiting.flatMap(({ kept, run }) => (kept.lease.hold_wait === undefined ? [] : run)));
     // A run whose handler is in progress releases the rest when that ends, which keeps its settlements in order.
     this.#giveBack((run) => runs.has(run) && !run.is_running);
   }
@@ -183,7 +183,7 @@ export class Prefetcher<Body> {
     const next = this.#waiting.slice(0, 2 * this.#starts_since_renewal);
     this.#starts_since_renewal = 0;
     this.#is_renewing = true;
-    await Promise.allSettled(next.map(({ held }) => held.lease.renew()));
+    await Promise.allSettled(next.map(({ kept }) => kept.lease.renew()));
     this.#is_renewing = false;
   }
 
@@ -210,7 +210,7 @@ export class Prefetcher<Body> {
   #giveBack(matches: (run: PrefetchedRun<Body>) => boolean): void {
     const all = this.#waiting;
     this.#waiting = all.filter(({ run }) => !matches(run));
-    for (const { held, run } of all) if (matches(run)) void run.giveBack(held);
+    for (const { kept, run } of all) if (matches(run)) void run.giveBack(kept);
   }
 
   #pauseUntil(end: Promise<unknown>): void {

@@ -3,13 +3,13 @@ import { now } from '../base/clock.js';
 import { isFull, PhxQueueError } from '../base/errors.js';
 import { pause } from '../base/waiting.js';
 import { StepClock } from '../leases/step_clock.js';
-import type { Held, LeaseKeeper } from './lease_keeper.js';
+import type { KeptLease, LeaseKeeper } from './lease_keeper.js';
 
 /** The pauses between the attempts of an ack whose messages have no room. */
 const FULL_BACKOFF: BackoffLimits = { first_ms: 20, longest_ms: 1_000 };
-/** No pause is longer than this share of the lease, so that the lease can be renewed in time. */
-const PAUSE_SHARE = 1 / 8;
-/** How long a message is postponed if its worker already holds too many whose acks wait. */
+/** No pause is longer than this fraction of the lease, so that the lease can be renewed in time. */
+const PAUSE_FRACTION = 1 / 8;
+/** How long a message is postponed if its worker already keeps too many whose acks wait. */
 const POSTPONE_MS = 30_000;
 
 /** The end of the latest ack that waits in a call of a handler, by the clock of that call. */
@@ -17,7 +17,7 @@ const LATEST_WAITS = new WeakMap<StepClock, Promise<unknown>>();
 
 /** A message whose handler may call `ack`. */
 export interface Acking {
-  readonly held: Held;
+  readonly kept: KeptLease;
   /** The worker's own `ackWithSends`, which takes over once the handler has returned. */
   readonly worker_ack: Promise<unknown> | undefined;
 }
@@ -28,13 +28,13 @@ export interface Acking {
  * returns false. `onFull` gets the first refusal. Rejects with any other failure.
  */
 export async function ackWithSends(
-  held: Held,
+  kept: KeptLease,
   keeper: LeaseKeeper,
   fields: object | undefined,
   isWanted: () => boolean,
   onFull: (error: unknown) => void,
 ): Promise<void> {
-  const { lease } = held;
+  const { lease } = kept;
   const backoff = new Backoff(FULL_BACKOFF);
   for (let attempts = 1; ; attempts += 1) {
     try {
@@ -43,8 +43,8 @@ export async function ackWithSends(
       if (!isFull(error)) throw error;
       if (attempts === 1) onFull(error);
     }
-    if (attempts === 1 && !keeper.setAside(held)) return lease.finish('release', { delay_ms: POSTPONE_MS });
-    await pause(Math.min(backoff.next(), lease.lease_ms * PAUSE_SHARE));
+    if (attempts === 1 && !keeper.setAside(kept)) return lease.finish('release', { delay_ms: POSTPONE_MS });
+    await pause(Math.min(backoff.next(), lease.lease_ms * PAUSE_FRACTION));
     if (lease.abort_reason !== undefined) throw lease.abort_reason;
     if (!isWanted()) return lease.finish('release');
     // A lost lease shows in the next attempt.
@@ -62,7 +62,7 @@ export async function ackInHandler(
   fields: object | undefined,
   onFull: (error: unknown) => void,
 ): Promise<void> {
-  const { lease } = acking.held;
+  const { lease } = acking.kept;
   try {
     return await lease.settle('ack', fields);
   } catch (error) {
@@ -84,10 +84,10 @@ async function repeatAck(
   fields: object | undefined,
   earlier: Promise<unknown> | undefined,
 ): Promise<void> {
-  const { held } = acking;
-  const { lease } = held;
+  const { kept } = acking;
+  const { lease } = kept;
   // This also re-arms the keeper's timer, which skips a lease that has run out while its ack was in flight.
-  const keep = (): void => void (keeper.held.has(held) && !keeper.isAside(held) && keeper.startTime(held));
+  const keep = (): void => void (keeper.kept.has(kept) && !keeper.isAside(kept) && keeper.startTime(kept));
   keep();
   const backoff = new Backoff(FULL_BACKOFF);
   await (earlier ?? pause(backoff.next()));

@@ -3,7 +3,7 @@ import { Receive, Row, TEXT_BYTES, type WorkerFacts, writeText } from '../lease_
 import { LeaseThread } from '../lease_thread/thread.js';
 import type { Lease } from '../leases/lease.js';
 
-/** Each further page doubles a worker's rows, so their number follows the most leases that it has held at once. */
+/** Each further page doubles a worker's rows, so their number follows the most leases that it has kept at once. */
 const FIRST_ROWS = 16;
 /** Versions wrap here, to fit into 32 bits with their sign. */
 const VERSION_MAX = 2 ** 30;

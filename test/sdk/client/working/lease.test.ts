@@ -28,7 +28,7 @@ test('a handler cannot shorten a lease that its worker keeps alive', async (t) =
   await lease.extend(5);
   const keeper = new LeaseKeeper(LEASE_MS);
   t.teardown(() => keeper.close());
-  keeper.hold(lease);
+  keeper.keep(lease);
   await lease.extend(5);
   t.deepEqual(asked, [5, LEASE_MS]);
 });
@@ -38,11 +38,11 @@ test("a worker's extension does not undo a longer one that is in flight", async 
   const extended = lease.extend(10 * LEASE_MS);
   const keeper = new LeaseKeeper(LEASE_MS);
   t.teardown(() => keeper.close());
-  const held = keeper.hold(lease);
-  while (held.extend_after_ms === 0) await turn();
+  const kept = keeper.keep(lease);
+  while (kept.extend_after_ms === 0) await turn();
   reply.open();
   await extended;
-  while (held.extend_after_ms === Number.POSITIVE_INFINITY) await turn();
+  while (kept.extend_after_ms === Number.POSITIVE_INFINITY) await turn();
   t.deepEqual(asked, [10 * LEASE_MS]);
 });
 
@@ -86,9 +86,9 @@ for (const reason of [undefined, new PhxQueueError('handler_timeout', 'too slow'
     const keeper = new LeaseKeeper(LEASE_MS);
     t.teardown(() => keeper.close());
     if (reason !== undefined) lease.abort(reason);
-    const held = keeper.hold(lease);
+    const kept = keeper.keep(lease);
     lease.beginToFinish('nack');
-    keeper.beginSettling(held);
+    keeper.beginSettling(kept);
     await t.notThrowsAsync(until('the lease is extended', () => asked.length > 0));
   });
 }
@@ -97,14 +97,14 @@ test('a lease that is dropped during its extension starts no timer', async (t) =
   const { asked, reply, lease } = leaseWith(LEASE_MS / 2);
   const keeper = new LeaseKeeper(LEASE_MS);
   t.teardown(() => keeper.close());
-  const held = keeper.hold(lease);
+  const kept = keeper.keep(lease);
   while (asked.length === 0) await turn();
-  keeper.beginSettling(held);
-  keeper.drop(held);
+  keeper.beginSettling(kept);
+  keeper.drop(kept);
   // Only the scheduling of a timer reads this field.
-  Object.defineProperty(held, 'timeout_at_ms', { get: () => t.fail() });
+  Object.defineProperty(kept, 'timeout_at_ms', { get: () => t.fail() });
   reply.open();
-  while (held.extend_after_ms === Number.POSITIVE_INFINITY) await turn();
+  while (kept.extend_after_ms === Number.POSITIVE_INFINITY) await turn();
   t.deepEqual(asked, [LEASE_MS]);
 });
 
@@ -114,7 +114,7 @@ test('an abort request fires the signal but keeps the lease, and a revocation en
   lease.notify('abort_requested');
   const keeper = new LeaseKeeper(LEASE_MS);
   t.teardown(() => keeper.close());
-  keeper.hold(lease);
+  keeper.keep(lease);
   while (asked.length === 0) await turn();
   t.deepEqual([signal.reason.code, loss_signal.aborted], ['abort_requested', false]);
   lease.notify('revoked');
@@ -184,8 +184,8 @@ for (const has_started of [false, true]) {
     [lease.until_ms, lease.certain_until_ms] = [0, 0];
     const keeper = new LeaseKeeper(LEASE_MS);
     t.teardown(() => keeper.close());
-    const held = keeper.hold(lease);
-    if (has_started) keeper.start(held);
+    const kept = keeper.keep(lease);
+    if (has_started) keeper.start(kept);
     await until('the lease has run out', () => lease.abort_reason !== undefined);
     t.deepEqual(requests, has_started ? [] : [{ unstarted: true }]);
   });
@@ -197,7 +197,7 @@ for (const is_closing of [false, true]) {
     const keeper = new LeaseKeeper(LEASE_MS);
     t.teardown(() => keeper.close());
     keeper.workflows.is_closing = is_closing;
-    keeper.hold(lease);
+    keeper.keep(lease);
     const released = lease.releaseUnstarted().catch(() => undefined);
     lease.certain_until_ms = 0;
     await released;

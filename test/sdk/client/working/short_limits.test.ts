@@ -159,7 +159,7 @@ test.serial('a receive ends its attempt at a silent server, so that only the nex
     return freeze();
   });
   const transport = transportTo(t, [frozen, await fakeServer(t, () => ended.opened)]);
-  const receiving = { subscription: undefined, max: 1, held_ms: 0, leased_ms: 0 };
+  const receiving = { subscription: undefined, max: 1, subscribed_ms: 0, leased_ms: 0 };
   t.deepEqual(await transport.request('POST', '/', { repeatable: true, receiving }), OK.body);
 });
 

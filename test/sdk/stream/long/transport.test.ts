@@ -20,7 +20,7 @@ test.serial('a subscription that has outlasted its time limit still survives a b
   const transport = new Transport(proxy.url, { timeoutMs: 5_000, ...STREAM });
   t.teardown(() => transport.close());
   const subscription = { credit: () => 1, onDelivery: () => 0, onCredit: undefined };
-  const receiving = { subscription, max: 1, held_ms: 0, leased_ms: 0 };
+  const receiving = { subscription, max: 1, subscribed_ms: 0, leased_ms: 0 };
   const receiving_reply = transport.call(
     { kind: FrameKind.SUBSCRIBE, queue: name },
     {

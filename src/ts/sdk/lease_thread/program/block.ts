@@ -8,5 +8,5 @@ export interface Block {
   lasts(): boolean;
 }
 
-/** The thread acts on a lease when this share of it has passed, which leaves time for a failover. */
-export const USED_SHARE = 1 / 3;
+/** The thread acts on a lease when this fraction of it has passed, which leaves time for a failover. */
+export const USED_FRACTION = 1 / 3;

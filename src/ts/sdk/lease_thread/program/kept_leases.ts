@@ -1,7 +1,7 @@
 import { BATCH_MESSAGES_MAX } from '../../../common/queue_api/api_limits.js';
 import { RECEIPT_RADIX } from '../../../common/queue_api/id_formats.js';
 import { type Page, Row, readText } from '../memory.js';
-import { type Block, USED_SHARE } from './block.js';
+import { type Block, USED_FRACTION } from './block.js';
 import type { Action, QueueCalls } from './queue_calls.js';
 
 /** A shared page, and what the thread remembers about it. */
@@ -21,7 +21,7 @@ interface Due {
 }
 
 /** Extends the leases of a blocked worker up to its time limit, and then releases those that no handler has seen. */
-export class HeldLeases {
+export class KeptLeases {
   readonly #calls: QueueCalls;
   readonly #timeout_ms: number;
   readonly #pages: KnownPage[] = [];
@@ -78,7 +78,7 @@ export class HeldLeases {
     const read = (field: number): number => page.numbers[row * Row.LENGTH + field] ?? 0;
     const [serial, lease_ms, limit_ms] = [read(Row.SERIAL), read(Row.LEASE_MS), read(Row.LIMIT_MS)];
     const until_ms = Math.max(read(Row.UNTIL_MS), read(Row.KEPT_SERIAL) === serial ? read(Row.KEPT_UNTIL_MS) : 0);
-    if (page.skipped[row] === serial || until_ms - block.now_ms > lease_ms * (1 - USED_SHARE)) return undefined;
+    if (page.skipped[row] === serial || until_ms - block.now_ms > lease_ms * (1 - USED_FRACTION)) return undefined;
     const has_started = read(Row.HAS_STARTED) === 1;
     const is_over = this.#isOver(limit_ms, block) && !(has_started && may_compute);
     if (is_over && has_started) return undefined;

@@ -4,7 +4,7 @@
  */
 import { parentPort, workerData } from 'node:worker_threads';
 import { BEAT_MS, Beat, type Notice, uptimeMs } from '../memory.js';
-import { HeldLeases } from './kept_leases.js';
+import { KeptLeases } from './kept_leases.js';
 import { QueueCalls } from './queue_calls.js';
 import { UnreadDeliveries } from './unread_deliveries.js';
 
@@ -12,7 +12,7 @@ import { UnreadDeliveries } from './unread_deliveries.js';
 const BLOCKED_MS_MIN = 2 * BEAT_MS;
 
 const beat: Float64Array = workerData;
-const workers = new Map<number, { readonly held: HeldLeases; readonly unread: UnreadDeliveries }>();
+const workers = new Map<number, { readonly kept: KeptLeases; readonly unread: UnreadDeliveries }>();
 let timer: NodeJS.Timeout | undefined;
 let seen_ms: number | undefined;
 
@@ -24,9 +24,9 @@ function check(): void {
   seen_ms = since_ms;
   if (!is_blocked) return;
   const block = { since_ms, now_ms, lasts: (): boolean => beat[Beat.AT_MS] === since_ms };
-  const may_compute = [...workers.values()].some(({ held }) => held.mayCompute(block));
+  const may_compute = [...workers.values()].some(({ kept }) => kept.mayCompute(block));
   let leases = 0;
-  for (const { held } of workers.values()) leases += held.keep(block, may_compute);
+  for (const { kept } of workers.values()) leases += kept.keep(block, may_compute);
   for (const { unread } of workers.values()) void unread.release(block, leases > 0);
 }
 
@@ -34,8 +34,8 @@ parentPort?.on('message', (notice: Notice) => {
   if (notice.kind === 'open') {
     const { id, facts, receive } = notice;
     const calls = new QueueCalls(facts, (problem) => parentPort?.postMessage(problem));
-    workers.set(id, { held: new HeldLeases(calls, facts.timeout_ms), unread: new UnreadDeliveries(calls, receive) });
+    workers.set(id, { kept: new KeptLeases(calls, facts.timeout_ms), unread: new UnreadDeliveries(calls, receive) });
     if (timer === undefined) check();
-  } else if (notice.kind === 'page') workers.get(notice.id)?.held.addPage(notice.page);
+  } else if (notice.kind === 'page') workers.get(notice.id)?.kept.addPage(notice.page);
   else workers.delete(notice.id);
 });

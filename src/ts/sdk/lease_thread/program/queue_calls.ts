@@ -6,8 +6,8 @@ import { withAuthorities } from '../../transport/authorities.js';
 import type { TlsOptions } from '../../transport/connector.js';
 import { uptimeMs, type WorkerFacts } from '../memory.js';
 
-/** A silent server is left after this share of a lease, within the limits below. */
-const PATIENCE_SHARE = 1 / 6;
+/** A silent server is left after this fraction of a lease, within the limits below. */
+const PATIENCE_FRACTION = 1 / 6;
 const PATIENCE_MS_MIN = 500;
 const PATIENCE_MS_MAX = 5_000;
 /** Each round in which all servers fail adds to the pause and to the patience, up to this number of rounds. */
@@ -111,7 +111,7 @@ export class QueueCalls {
   async #post(route: string, body: object, lease_ms: number): Promise<Reply | undefined> {
     const server = this.#servers[this.#turn % this.#servers.length];
     if (server === undefined) return undefined;
-    const patience_ms = Math.min(PATIENCE_MS_MAX, Math.max(PATIENCE_MS_MIN, Math.ceil(lease_ms * PATIENCE_SHARE)));
+    const patience_ms = Math.min(PATIENCE_MS_MAX, Math.max(PATIENCE_MS_MIN, Math.ceil(lease_ms * PATIENCE_FRACTION)));
     try {
       const chunks: Buffer[] = [];
       let bytes = 0;
