@@ -4,13 +4,14 @@ import { now } from '../../src/ts/sdk/base/clock.js';
 import { PhxQueueError } from '../../src/ts/sdk/base/errors.js';
 import type { ReceivedJson } from '../../src/ts/sdk/formats/wire.js';
 import { expiryError, Lease, type OnSettled, type Settlers } from '../../src/ts/sdk/leases/lease.js';
+import { Repeater } from '../../src/ts/sdk/leases/repeater.js';
 
 const OUTAGE = new PhxQueueError('unavailable', 'no majority', { retryable: true });
 
 function failingLease(error: PhxQueueError, is_kept = true): Lease {
   const extend = { add: (_json: unknown, _fields: unknown, onEnd: OnSettled) => onEnd(error) };
   const lease = new Lease({ extend } as unknown as Settlers, {} as ReceivedJson, 60_000, now());
-  lease.is_kept = is_kept;
+  if (is_kept) lease.keep(new Repeater({ is_closing: false }, () => undefined));
   return lease;
 }
 

@@ -25,7 +25,7 @@ function setUp(t: ExecutionContext, ...codes: string[]) {
   const settlers = { ack: settler('ack'), release: settler('release') };
   const keep = (key?: string): KeptLease => {
     const lease = new Lease(settlers as never, { key } as never, LEASE_MS, performance.now());
-    lease.sends = [{ queue: 'next' }];
+    lease.handler.sends = [{ queue: 'next' }];
     return keeper.keep(lease);
   };
   const ack = (kept: KeptLease, isWanted = () => true, onFull: () => void = () => undefined) =>
@@ -84,7 +84,7 @@ test('the messages of a key wait together, and one that the worker has dropped t
 test('an ack that has failed while a later one of its batch was waiting is repeated, and reported', async (t) => {
   const { keeper, requests, keep } = setUp(t, 'forbidden', 'forbidden');
   const [kept, errors] = [keep('k'), [] as unknown[]];
-  kept.lease.sends = undefined;
+  kept.lease.handler.sends = undefined;
   await t.throwsAsync(kept.lease.settle('ack'));
   const runner = { keeper, report: (error: unknown) => errors.push(error) };
   const host = { runner, onSettling: () => undefined, onSettled: () => undefined } as unknown as RunHost<unknown>;

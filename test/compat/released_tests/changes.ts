@@ -92,6 +92,25 @@ export const PATCHES: readonly Patch[] = [
     outdated: 'held_ms',
     replacement: 'subscribed_ms',
   },
+  {
+    file: 'test/sdk/progress.test.ts',
+    private_name: 'A worker marks a lease as kept with `Lease.keep`.',
+    outdated: 'lease.is_kept = is_kept',
+    replacement: 'if (is_kept) lease.keep()',
+  },
+  {
+    file: 'test/sdk/sending_ack.test.ts',
+    private_name: "The state of a lease's handler has moved to `Lease.handler`.",
+    is_repeated: true,
+    outdated: 'lease.sends',
+    replacement: 'lease.handler.sends',
+  },
+  {
+    file: 'test/sdk/client/full_acks.test.ts',
+    private_name: "The state of a lease's handler has moved to `Lease.handler`.",
+    outdated: '.step_clock',
+    replacement: '.handler.step_clock',
+  },
 ];
 
 /**

@@ -82,14 +82,24 @@ function prepare<Body>(tx: Transaction, message: Message<Body>, options: string 
   checkRange('keepMs', keepMs, 1, KEEP_MS_MAX);
   const { inbox_id, step } = claimKeyOf(message);
   const lease = Message.leaseOf(message);
-  const action = lease.execution?.actions.current;
+  const action = lease.handler.execution?.actions.current;
   // A later run skips a finished step, so the code after that step does not depend on the claim.
   if (action === undefined) noteClaim(message.queue, lease);
   else action.has_claim = true;
   const values = [message.queue, message.group, inbox_id, name, String(Math.ceil(keepMs)), step ?? ''];
   const marker = randomBytes(MARKER_BYTES).toString('base64url');
-  lease.claims ??= new Claims();
-  return { tx, database, lease, claims: lease.claims, action, name, key: JSON.stringify([step, name]), marker, values };
+  lease.handler.claims ??= new Claims();
+  return {
+    tx,
+    database,
+    lease,
+    claims: lease.handler.claims,
+    action,
+    name,
+    key: JSON.stringify([step, name]),
+    marker,
+    values,
+  };
 }
 
 /** The result of the statement `CLAIM`. */
@@ -250,8 +260,8 @@ const CLAIMED = shared('claimed messages', new Set<ClaimedMessage>());
 const CHECKS_PER_CLAIM = 4;
 
 function noteClaim(queue: string, lease: Lease): void {
-  if (lease.has_claim) return;
-  lease.has_claim = true;
+  if (lease.handler.has_claim) return;
+  lease.handler.has_claim = true;
   if (!(OUTBOX_ID_HEADER in lease.json.headers)) return;
   // No event marks the end of a lease from `receive`, so each claim looks at the next few entries in turn.
   let checks = Math.min(CHECKS_PER_CLAIM, CLAIMED.size);

@@ -7,7 +7,8 @@ export type Rows = readonly [string[], ...string[][]];
 
 /** The arguments of `phxqueue.claim` that identify a message, and the version of the step that is running. */
 export function claimKeyOf<Body>(message: Message<Body>): { inbox_id: string; step: string | null } {
-  const { json, execution } = Message.leaseOf(message);
+  const { json } = Message.leaseOf(message);
+  const { execution } = Message.leaseOf(message).handler;
   // A program may keep a value of its own in `message.inboxId`.
   const inbox_id = inboxIdOf(message, json);
   const name = execution?.actions.current?.call.name;

@@ -138,7 +138,7 @@ interface StoredAck {
   readonly unfinished?: true;
   readonly result?: string;
   /** Set instead of `follow_ups` if the handler ran in release 0.3.0, or with the schema of that release. */
-  readonly sends?: Awaited<NonNullable<Lease['sends']>[number]>[];
+  readonly sends?: Awaited<NonNullable<Lease['handler']['sends']>[number]>[];
   /** The queues for which the table `follow_ups` has got messages. */
   readonly follow_ups?: string[] | undefined;
   /** For a child with follow-ups: the row to which they belong. A child that a replay sends again has another one. */
@@ -199,7 +199,8 @@ function once<Body, Result>(
     }
     const senders = FollowUpSenders.of(pool, Message.sessionOf(message), message.queue);
     // `message.signal` also fires at a request to abort, after which the handler decides whether to commit.
-    const { json, execution } = Message.leaseOf(message);
+    const { json } = Message.leaseOf(message);
+    const { execution } = Message.leaseOf(message).handler;
     const { loss_signal } = execution?.actions.current ?? Message.leaseOf(message);
     // The first use of the signal asks the server to report a revoked lease at once.
     void message.signal;
@@ -233,11 +234,11 @@ function once<Body, Result>(
 
 /** A second handler that shares a row looks like a repetition. A program without steps may rely on that. */
 function noteRowUser(lease: Lease, pool: Pool, handler: unknown): void {
-  const [step, users] = [lease.execution?.actions.current, ROW_USERS.get(lease) ?? []];
-  if (step === undefined) lease.has_inbox_row = true;
+  const [step, users] = [lease.handler.execution?.actions.current, ROW_USERS.get(lease) ?? []];
+  if (step === undefined) lease.handler.has_inbox_row = true;
   if (users.some((user) => user.pool === pool && user.step === step && user.handler !== handler)) {
     const problem = 'inbox.once has skipped a second handler of one message: call each in a step of its own';
-    if (lease.execution?.has_steps) throw mistake(problem);
+    if (lease.handler.execution?.has_steps) throw mistake(problem);
     warnOnce('shared inbox row', problem);
   }
   users.push({ pool, step, handler });
@@ -261,11 +262,11 @@ async function callHandler<Body, Result>(
 ): Promise<Result> {
   Object.defineProperty(message, 'ack', { value: refuseAck, configurable: true });
   const lease = Message.leaseOf(message);
-  const step = lease.execution?.actions.current;
+  const step = lease.handler.execution?.actions.current;
   // A step refuses waits by itself, and the handler may wait beside it.
-  if (step === undefined) lease.cannot_wait_in ??= 'inbox.once';
+  if (step === undefined) lease.handler.cannot_wait_in ??= 'inbox.once';
   const checkStep = (): void => {
-    if ((lease.execution?.actions.current ?? step) === step) return;
+    if ((lease.handler.execution?.actions.current ?? step) === step) return;
     throw mistake('a step that uses tx would stay recorded after a rollback: call inbox.once inside the step');
   };
   handled_messages.add(message);
@@ -273,7 +274,7 @@ async function callHandler<Body, Result>(
     return await connection.lend((tx) => handler(message, tx), checkStep);
   } finally {
     handled_messages.delete(message);
-    if (lease.cannot_wait_in === 'inbox.once') lease.cannot_wait_in = undefined;
+    if (lease.handler.cannot_wait_in === 'inbox.once') lease.handler.cannot_wait_in = undefined;
     Reflect.deleteProperty(message, 'ack');
   }
 }
@@ -356,7 +357,7 @@ async function handleAndCommit<Body, Result>(
   const { role, login } = (await connection.query(SWAP_ROLE, [claimed.role, claimed.login]).catch(explainCaught))
     .rows[0];
   // The value of a step must survive a crash after the commit. The sends are then the workflow's, and wait for its ack.
-  const is_step = lease.execution?.actions.current !== undefined;
+  const is_step = lease.handler.execution?.actions.current !== undefined;
   const encoding = is_step ? undefined : sender ? pending.take() : pending.list();
   const sends = encoding && (await Promise.all(encoding));
   const kept = is_step

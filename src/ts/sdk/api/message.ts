@@ -127,8 +127,8 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
    * that step failed. Servers before release 0.4.0 never say so.
    */
   get lastAttempt(): boolean {
-    const { json, execution } = this.#lease;
-    return execution?.last_attempt ?? json.last_attempt === true;
+    const { json, handler } = this.#lease;
+    return handler.execution?.last_attempt ?? json.last_attempt === true;
   }
 
   /** Identifies the message to the SQL function `phxqueue.claim`. Unlike `id`, it survives an outbox's second send. */
@@ -160,7 +160,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
     const { work_id = id } = this.#lease.json;
     const source = { session, queue, group, id, work_id, worker, onFailure: this.#onFailure };
     const execution = new Execution(source, this.#lease);
-    this.#lease.execution = execution;
+    this.#lease.handler.execution = execution;
     this.#step = newStep(execution);
     return this.#step;
   }
@@ -179,11 +179,11 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
    * `sendOnAck` have no room.
    */
   ack(options?: AckOptions): Promise<void> {
-    const problem = this.#lease.may_ack ? this.#lease.claims?.findProblem() : undefined;
+    const problem = this.#lease.may_ack ? this.#lease.handler.claims?.findProblem() : undefined;
     if (problem !== undefined) return this.#watch(Promise.reject(problem.error));
     const result = options === undefined ? undefined : ACK_OPTIONS.read(options).result;
     const fields = result === undefined ? undefined : resultFields(result, (error) => this.#reportOmission(error));
-    const sending = this.#lease.sends === undefined ? undefined : this.#ackWithSends?.(fields);
+    const sending = this.#lease.handler.sends === undefined ? undefined : this.#ackWithSends?.(fields);
     return this.#watch(sending ?? this.#lease.settle('ack', fields));
   }
 
@@ -193,21 +193,23 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
    * which fails the ack.
    */
   sendOnAck<Input, Output>(target: SendTarget<Input, Output>, body: Input, options: MessageOptions = {}): void {
-    const [lease, queue] = [this.#lease, queueOf(target)];
+    const lease = this.#lease;
+    const queue = queueOf(target);
     if (typeof queue?.prepareAckSend !== 'function') {
       throw argumentError(`sendOnAck needs a queue, such as client.queue(name), not ${describeValue(queue)}`);
     }
     if (lease.settlement !== undefined || !lease.may_ack) {
       throw new PhxQueueError('lease_lost', 'call sendOnAck before the message is acknowledged or given back');
     }
-    if (lease.execution?.actions.current !== undefined) {
+    if (lease.handler.execution?.actions.current !== undefined) {
       throw mistake('call sendOnAck outside of steps: a later run skips the step, and would lose the message');
     }
-    if (lease.has_claim) {
+    if (lease.handler.has_claim) {
       // A retry could find the claim committed, skip this call, and acknowledge the message without its follow-up.
       throw new NonRetryableError('sendOnAck cannot follow inbox.claim: call outbox.send in the same transaction');
     }
-    if (lease.sends?.length === ACK_SENDS_MAX) throw argumentError(`an ack may send at most ${ACK_SENDS_MAX} messages`);
+    if (lease.handler.sends?.length === ACK_SENDS_MAX)
+      throw argumentError(`an ack may send at most ${ACK_SENDS_MAX} messages`);
     TransactionSends.add(lease, queue.prepareAckSend(this.#from.session, body, options));
   }
 
@@ -250,7 +252,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
     const line = typeof text === 'string' ? text : describeValue(text);
     const { queue, group, id, attempt } = this;
     this.#from.session.logger.info({ queue, group, id, attempt, text: line }, 'handler log');
-    this.#lease.log_tail = appendToLog(this.#lease.log_tail, line);
+    this.#lease.handler.log_tail = appendToLog(this.#lease.handler.log_tail, line);
   }
 
   /** A message from `receive` has no `onError`. */
@@ -305,7 +307,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   }
 
   #giveBack(call: Promise<void>): Promise<void> {
-    if (!this.#lease.may_ack) this.#lease.claims?.noteGivenBack();
+    if (!this.#lease.may_ack) this.#lease.handler.claims?.noteGivenBack();
     return this.#watch(call);
   }
 

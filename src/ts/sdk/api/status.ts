@@ -118,7 +118,9 @@ export function locateMessage(
     throw argumentError(`name the message by its id or by { dedupId }, not by ${describeValue(which)}`);
   }
   names.check(which);
-  const [dedup_id, key, tenant] = [which.dedupId, which.key ?? undefined, tenantOf(which)];
+  const dedup_id = which.dedupId;
+  const key = which.key ?? undefined;
+  const tenant = tenantOf(which);
   return [pathOf(queue, 'messages', 'by-dedup-id'), { dedup_id, key, tenant }];
 }
 

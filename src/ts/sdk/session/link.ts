@@ -93,7 +93,8 @@ export class QueueLink {
     const first = { repeated: false, ...body };
     /** The most messages that a broken stream may still have lost. */
     let missing = 0;
-    const [began_ms, began_idle_ms] = [now(), idleMs()];
+    const began_ms = now();
+    const began_idle_ms = idleMs();
     let is_repeated = false;
     const toLeases = (reply: unknown): Lease[] => {
       const { leased_ms } = receiving;
@@ -101,8 +102,7 @@ export class QueueLink {
       let age_ms = now() - leased_ms;
       // Only a stream reports how long the server has waited. Otherwise the idle time of this process stands for that.
       if (age_ms > REPLY_AGE_MS_MAX && !receiving.is_timed) age_ms -= idleMs() - began_idle_ms;
-      if (is_repeated || age_ms > REPLY_AGE_MS_MAX)
-        for (const lease of leases) lease.confirmed_ms = Number.NEGATIVE_INFINITY;
+      if (is_repeated || age_ms > REPLY_AGE_MS_MAX) for (const lease of leases) lease.markUnconfirmed();
       return leases;
     };
     const repeat = (request_id: string, timeoutMs: number) =>
@@ -211,7 +211,8 @@ export class QueueLink {
     if (!isReceiveReply(reply)) {
       throw new PhxQueueError('bad_reply', 'the reply to a receive lacks its messages or their leases');
     }
-    const [{ messages, lease_ms }, now_ms] = [reply, now()];
+    const { messages, lease_ms } = reply;
+    const now_ms = now();
     return messages.map((json) => new Lease(this.#settlers, json, lease_ms, now_ms, asked_ms));
   }
 }

@@ -43,7 +43,7 @@ export class OwnCalls {
 
   #callInContext(run: () => unknown, lease: Lease | undefined): Promise<unknown> {
     const called_ms = now();
-    const startedMs = (): number => Math.max(called_ms, lease?.step_clock?.restartedMs(true) ?? 0);
+    const startedMs = (): number => Math.max(called_ms, lease?.handler.step_clock?.restartedMs(true) ?? 0);
     return callInContext(this, { timeout_ms: this.#timeout_ms, startedMs }, run);
   }
 

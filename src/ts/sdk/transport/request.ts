@@ -205,7 +205,8 @@ export class Request {
 
   /** Makes an attempt, and continues at the next server once it is overdue. It still awaits the first, which may only be slow. */
   #race(sent: Sent, overdue_ms: number): Promise<unknown> {
-    const [servers, target] = [this.#servers, this.#target];
+    const servers = this.#servers;
+    const target = this.#target;
     return new Promise((resolve, reject) => {
       let rest: Promise<unknown> | undefined;
       const succeed = (reply: unknown): void => {
@@ -257,7 +258,8 @@ export class Request {
   }
 
   #chooseServer(slot?: Slot): Sent {
-    const [{ leaders, current, failover_ms }, target] = [this.#servers, this.#target];
+    const { leaders, current, failover_ms } = this.#servers;
+    const target = this.#target;
     const may_move = this.#is_repeatable && this.#failures === undefined && 'queue' in target;
     const endpoint = (may_move ? leaders.endpointFor(target.queue) : undefined) ?? current;
     const is_moved = endpoint !== current;
@@ -289,14 +291,23 @@ export class Request {
 
   #send({ endpoint, timeout_ms, slot }: Sent): Promise<unknown> {
     const { receiving, earlierMs } = this.#options;
-    const [servers, signal] = [this.#servers, this.#signal];
+    const servers = this.#servers;
+    const signal = this.#signal;
     const since_ms = earlierMs ?? (this.#is_unknown ? this.#began_ms : undefined);
     // Leaving a silent server helps only if there is another one.
     const probes = this.#wait_ms > 0 && this.#is_repeatable && servers.round_length > 1;
-    // biome-ignore format: the fields share lines.
     const attempt: Attempt = {
-      target: this.#target, headers: servers.headers, body: this.#body, request: this, timeout_ms, signal, receiving,
-      since_ms, probe_ms: probes ? servers.failover_ms : undefined, is_exempt: this.#wait_ms > 0, slot,
+      target: this.#target,
+      headers: servers.headers,
+      body: this.#body,
+      request: this,
+      timeout_ms,
+      signal,
+      receiving,
+      since_ms,
+      probe_ms: probes ? servers.failover_ms : undefined,
+      is_exempt: this.#wait_ms > 0,
+      slot,
     };
     const reply = endpoint.send(attempt);
     if (slot !== undefined) reply.then(slot.free, slot.free);

@@ -183,7 +183,8 @@ export class StreamCall {
   }
 
   #startTime(now_ms: number, limit_ms: number): void {
-    [this.#limit_ms, this.#due_ms] = [limit_ms, now_ms + limit_ms];
+    this.#limit_ms = limit_ms;
+    this.#due_ms = now_ms + limit_ms;
     this.#host.watchTime(this.#due_ms);
   }
 
@@ -220,7 +221,8 @@ export class StreamCall {
 
   #readCompact(part: FramePart, handle_number: number): unknown {
     if (part.opened !== undefined) this.#handle = this.#host.handles?.open(handle_number, part.opened);
-    const [compact, handle] = [this.#compact, this.#handle];
+    const compact = this.#compact;
+    const handle = this.#handle;
     if (compact === undefined || handle?.number !== handle_number)
       return badReply(this.#headOf(part), 'an unknown handle');
     try {

@@ -59,13 +59,13 @@ export class Actions {
     if (timeout_ms === Number.POSITIVE_INFINITY) return undefined;
     const ownTimeMs = (): number => {
       excuseBlock();
-      return now() - this.#lease.blocked_ms;
+      return now() - this.#lease.handler.blocked_ms;
     };
     const due_ms = ownTimeMs() + timeout_ms;
-    const { blocked_ms } = this.#lease;
+    const { blocked_ms } = this.#lease.handler;
     const check = (): void => {
       const left_ms = due_ms - ownTimeMs();
-      if (left_ms > 0 && this.#lease.blocked_ms > blocked_ms) timer = startTimer(check, left_ms);
+      if (left_ms > 0 && this.#lease.handler.blocked_ms > blocked_ms) timer = startTimer(check, left_ms);
       else expire();
     };
     let timer = startTimer(check, timeout_ms);

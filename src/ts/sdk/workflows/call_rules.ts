@@ -60,11 +60,11 @@ export class CallRules {
     checkingArguments(() => checkName(kind === 'signal' ? kind : 'step', name));
     if (kind === 'spawn' && parent !== undefined) throw mistake(`step "${name}" cannot spawn inside another step`);
     if (kind !== 'run' && kind !== 'spawn') this.checkPlace(call, kind === 'continue' ? 'end the run' : 'wait');
-    if (this.#lease.has_inbox_row) {
+    if (this.#lease.handler.has_inbox_row) {
       throw mistake(`step "${name}" cannot follow inbox.once outside a step: call inbox.once inside step.run`);
     }
     // The step would stay recorded after a rollback, or be skipped by a run that finds the claim committed.
-    if ((parent ?? this.#lease).has_claim) {
+    if ((parent ?? this.#lease.handler).has_claim) {
       throw mistake(`step "${name}" cannot follow inbox.claim: give its transaction a step.run of its own`);
     }
     this.reportIfLate(call);
@@ -87,7 +87,7 @@ export class CallRules {
 
   /** Throws if a suspension at this call would leave something unfinished. */
   checkPlace({ name, parent }: Call, purpose: string): void {
-    const place = parent === undefined ? this.#lease.cannot_wait_in : 'another step';
+    const place = parent === undefined ? this.#lease.handler.cannot_wait_in : 'another step';
     if (place !== undefined) throw mistake(`step "${name}" cannot ${purpose} inside ${place}`);
   }
 
@@ -173,7 +173,7 @@ export class CallRules {
       this.#source.onFailure?.(argumentError(`${event} while its message waits at step "${name}": ${remedy}`, cause));
     };
     const report = (cause?: unknown): void => this.#reportLate?.(undefined, cause);
-    Promise.resolve(this.#lease.handling).then(() => report(), report);
+    Promise.resolve(this.#lease.handler.promise).then(() => report(), report);
   }
 
   /** Reports a call that has come too late to prevent a suspension. */

@@ -92,7 +92,7 @@ export class Execution implements WorkflowRun {
     const journal = new Journal(lease.json.steps);
     const abort = new Abort(lease, source.worker?.throws_abort === true, journal.has_abort);
     const listener = { onIdle: () => this.#scheduleIfNeeded(), onAbort: () => abort.noteReported() };
-    lease.step_clock ??= new StepClock([lease]);
+    lease.handler.step_clock ??= new StepClock([lease]);
     this.source = source;
     this.journal = journal;
     this.actions = new Actions(source, lease);
@@ -102,14 +102,14 @@ export class Execution implements WorkflowRun {
     this.#has_caught_abort =
       abort.is_enabled &&
       (lease.json.steps ?? []).some(({ kind, value }) => kind === 'failure' && isAbortError(decodeValue(value)));
-    this.#writer = new JournalWriter(source, lease, lease.step_clock, journal.generation, listener);
+    this.#writer = new JournalWriter(source, lease, lease.handler.step_clock, journal.generation, listener);
     this.#starts = new StepStarts(journal);
     this.#order = new OutcomeOrder(journal);
     this.#failures = new FailureLog({ journal, abort, writer: this.#writer, order: this.#order });
     this.#rules = new CallRules(source, lease, this.#failures);
-    this.#branches = new BranchGuard(journal, this.#writer, lease.step_clock);
+    this.#branches = new BranchGuard(journal, this.#writer, lease.handler.step_clock);
     this.#stop = new Stop(source, lease, () => this.#recordFailures());
-    this.#reaction = new ReactionTimer(lease.step_clock, this.#schedule);
+    this.#reaction = new ReactionTimer(lease.handler.step_clock, this.#schedule);
   }
 
   get has_steps(): boolean {
@@ -299,7 +299,8 @@ export class Execution implements WorkflowRun {
     const is_timeout = error === lease.abort_reason && lease.abort_reason?.code === 'handler_timeout';
     if (lease.settlement !== undefined || (lease.abort_reason !== undefined && !is_timeout)) return;
     const call = is_timeout ? this.actions.oldest?.call : this.#failures.findBehind(error)?.call;
-    const [step, is_aborted] = [call?.kind === 'continue' ? undefined : call?.name, this.isAbort(error)];
+    const step = call?.kind === 'continue' ? undefined : call?.name;
+    const is_aborted = this.isAbort(error);
     if (!is_timeout && !is_aborted && this.#isRetriedAfter(error)) await this.#failures.keepFinal();
     if (step !== undefined || is_aborted) await this.#writer.writeEnd(step, is_aborted);
   }
@@ -319,7 +320,7 @@ export class Execution implements WorkflowRun {
   /** The error of a batch may leave all of its messages their attempts. */
   #isRetriedAfter(error: unknown): boolean {
     if (this.#is_last_attempt) return false;
-    return this.#lease.cannot_wait_in === 'workBatch' || !this.isLasting(error);
+    return this.#lease.handler.cannot_wait_in === 'workBatch' || !this.isLasting(error);
   }
 
   async #carryOut<Value>(call: StepCall<Value>, perform: Perform, read: (text?: string) => Value): Promise<void> {
@@ -464,7 +465,8 @@ export class Execution implements WorkflowRun {
       if (entry.kind === 'failure') {
         const failure = decodeValue<ErrorSummary & { last_attempt?: boolean; next?: NextCall }>(entry.value);
         last_attempt = failure.last_attempt === true;
-        const [error, { next }] = [fromRecord(call.name, failure), failure];
+        const error = fromRecord(call.name, failure);
+        const { next } = failure;
         if (next && !this.#rules.has(next.step)) this.#branches.expect(call.name, error, this.#failures.count, next);
         throw error;
       }
@@ -557,13 +559,13 @@ export class Execution implements WorkflowRun {
 
   async #leave(endLease: () => Promise<void>): Promise<void> {
     this.#is_leaving = true;
-    this.#lease.is_suspending = true;
+    this.#lease.setSuspending(true);
     // The handler is not to blame for a slow server.
-    this.#lease.step_clock?.stop();
+    this.#lease.handler.step_clock?.stop();
     await endLease();
-    this.#lease.step_clock?.restart();
+    this.#lease.handler.step_clock?.restart();
     this.#is_leaving = false;
-    this.#lease.is_suspending = false;
+    this.#lease.setSuspending(false);
     this.#changes.notify();
     this.#schedule();
   }
@@ -598,7 +600,7 @@ export class Execution implements WorkflowRun {
     try {
       // The server would otherwise give an abort that the handler has caught to the next run too.
       await this.#recordFailures();
-      const send = this.#lease.sends && (await Promise.all(this.#lease.sends));
+      const send = this.#lease.handler.sends && (await Promise.all(this.#lease.handler.sends));
       await this.#writer.write('continue', { value, send });
       this.#lease.noteSuspended();
       this.#stop.begin('the workflow continues as new, and will be delivered again');
@@ -620,13 +622,14 @@ export class Execution implements WorkflowRun {
 
   /** Settles what is left once the run is over. A transaction, a batch and a caller of `receive` cannot wait for ever. */
   #abandonCalls(): void {
-    const [{ error }, lease] = [this.#stop, this.#lease];
+    const { error } = this.#stop;
+    const lease = this.#lease;
     this.#waits.stopTimers();
     this.#reaction.cancel();
     this.#is_finished = this.#ending !== undefined;
     this.#changes.notify();
     if (error === undefined) return;
-    if (lease.is_kept && lease.cannot_wait_in === undefined) return void lease.onSuspended?.(undefined);
+    if (lease.is_kept && lease.handler.cannot_wait_in === undefined) return void lease.handler.onSuspended?.(undefined);
     for (const pending of this.#waits.all) this.#waits.fail(pending, error);
     this.#failRestart(error);
     for (const call of this.#abort.takeDeferred()) this.#stop.defer(call);
@@ -635,14 +638,15 @@ export class Execution implements WorkflowRun {
 
   /** Throws if the run must not start another action. */
   #checkMayContinue(call: Call): void {
-    const [stop, { worker }] = [this.#stop, this.source];
+    const stop = this.#stop;
+    const { worker } = this.source;
     // A stop would keep a plain step from rejecting, and so its `finally` from running.
     if (this.#loss?.code === 'lease_lost') throw this.#loss;
     if (stop.error !== undefined) throw stop.error;
     if (this.#ending?.has_thrown) throw stop.begin('the handler has failed, so no further step starts');
     this.checkLease();
     if ((this.#abort.is_due && call.is_abortable) || this.#abort.covers(call)) throw abortFailure(call.name);
-    if (worker === undefined || this.#lease.cannot_wait_in !== undefined) return;
+    if (worker === undefined || this.#lease.handler.cannot_wait_in !== undefined) return;
     if (worker.writes_without_space > 0) throw stop.postpone();
     if (worker.is_handing_over || this.#writer.has_lost_slot) throw stop.handOver();
   }

@@ -134,7 +134,8 @@ export class JournalWriter {
 
   /** Repeats a read while a worker keeps the lease, so that no `catch` takes an outage for a failure. */
   async read<Reply>(request: () => Promise<Reply>): Promise<Reply> {
-    const [lease, backoff] = [this.#lease, new Backoff(REPEAT_BACKOFF)];
+    const lease = this.#lease;
+    const backoff = new Backoff(REPEAT_BACKOFF);
     for (;;) {
       try {
         return await request();
@@ -190,7 +191,9 @@ export class JournalWriter {
 
   /** Repeats a request that has failed, if its error allows that. */
   async #repeat(route: Route, fields: object, first_error: PhxQueueError): Promise<WriteReply> {
-    const [lease, began_ms, backoff] = [this.#lease, now(), new Backoff(REPEAT_BACKOFF)];
+    const lease = this.#lease;
+    const began_ms = now();
+    const backoff = new Backoff(REPEAT_BACKOFF);
     const is_outcome = isOutcome(route);
     let stopWaiting: (() => void) | undefined;
     this.#clock.repetitions += 1;
@@ -225,7 +228,7 @@ export class JournalWriter {
     if (worker === undefined) return () => undefined;
     worker.writes_without_space += 1;
     // Only other messages can make space. A batch or a transaction could not hand its message over afterwards.
-    if (this.#lease.cannot_wait_in === undefined) this.has_lost_slot ||= worker.freeSlot(this.#lease);
+    if (this.#lease.handler.cannot_wait_in === undefined) this.has_lost_slot ||= worker.freeSlot(this.#lease);
     return () => {
       worker.writes_without_space -= 1;
     };
@@ -235,7 +238,8 @@ export class JournalWriter {
     const { session, queue } = this.#source;
     const { receipt } = this.#lease.json;
     const body = { receipt, generation: this.#generation, on_abort: this.#on_abort, ...fields };
-    const [kind, options] = [FRAME_KINDS[route], { body, repeatable: true, timeoutMs }];
+    const kind = FRAME_KINDS[route];
+    const options = { body, repeatable: true, timeoutMs };
     const reply: Promise<WriteReply> =
       kind === undefined
         ? session.request('POST', pathOf(queue, route === 'on_abort' ? 'step-failures' : route), options)

@@ -62,7 +62,7 @@ export class Stop {
   atLoss(call: Call, loss: PhxQueueError, has_handler_thrown = false): boolean {
     const lease = this.#lease;
     if (!lease.is_kept) return false;
-    const may_suspend = (call.kind !== 'run' || call.has_retry) && lease.cannot_wait_in === undefined;
+    const may_suspend = (call.kind !== 'run' || call.has_retry) && lease.handler.cannot_wait_in === undefined;
     if (!has_handler_thrown) this.ruleOutAckIfLost(may_suspend ? 'release' : 'nack');
     if (!may_suspend || call.parent !== undefined) return false;
     this.fail(loss);

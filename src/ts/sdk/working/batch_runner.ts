@@ -52,8 +52,8 @@ export async function runBatch<Body>(
   try {
     const step_clock = new StepClock(batch.map(({ kept }) => kept.lease));
     for (const { kept } of batch) {
-      kept.lease.cannot_wait_in = 'workBatch';
-      kept.lease.step_clock = step_clock;
+      kept.lease.handler.cannot_wait_in = 'workBatch';
+      kept.lease.handler.step_clock = step_clock;
       runner.keeper.start(kept, now_ms);
     }
     const { own_calls } = runner.keeper;
@@ -87,7 +87,7 @@ export async function runBatch<Body>(
   };
   for (const [run, started] of parts) {
     const [first] = started;
-    if (first === undefined || started.length > 1 || first.kept.lease.sends) {
+    if (first === undefined || started.length > 1 || first.kept.lease.handler.sends) {
       void settleInOrder(run, started);
     } else {
       void settle(first, run);
@@ -101,10 +101,10 @@ function endSteps<Body>(
   batch: readonly Delivery<Body>[],
   end: (execution: WorkflowRun) => Promise<void>,
 ): Promise<unknown> | undefined {
-  const stepping = batch.filter(({ kept: { lease } }) => lease.execution && lease.abort_reason === undefined);
+  const stepping = batch.filter(({ kept: { lease } }) => lease.handler.execution && lease.abort_reason === undefined);
   if (stepping.length === 0) return undefined;
   return untilInterrupted(batch, () =>
-    Promise.all(stepping.map(({ kept: { lease } }) => lease.execution && end(lease.execution))),
+    Promise.all(stepping.map(({ kept: { lease } }) => lease.handler.execution && end(lease.handler.execution))),
   );
 }
 

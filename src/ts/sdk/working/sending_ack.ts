@@ -69,8 +69,8 @@ export async function ackInHandler(
     if (!isFull(error)) throw error;
     if (acking.worker_ack === undefined) onFull(error);
   }
-  lease.step_clock ??= new StepClock([lease]);
-  const clock = lease.step_clock;
+  lease.handler.step_clock ??= new StepClock([lease]);
+  const clock = lease.handler.step_clock;
   // The acks of a batch take turns, so that the follow-ups of a key keep their order.
   const waiting = repeatAck(acking, keeper, fields, LATEST_WAITS.get(clock));
   LATEST_WAITS.set(clock, Promise.allSettled([waiting]));

@@ -24,7 +24,7 @@ test('the ack waits for room, and the time of its handler stops', async (t) => {
   let held: Message | undefined;
   const { client, offer, actions, errors, onError } = await scripted(t, (action, id) => {
     const asked_ms = performance.now();
-    const restarted_ms = held && Message.leaseOf(held).step_clock?.restartedMs(false);
+    const restarted_ms = held && Message.leaseOf(held).handler.step_clock?.restartedMs(false);
     if (action === 'ack') are_stopped.push((restarted_ms ?? 0) >= asked_ms);
     return judge(action, id);
   });

@@ -76,7 +76,9 @@ export class KeptLeases {
 
   #dueOf(page: KnownPage, row: number, block: Block, may_compute: boolean): Due | undefined {
     const read = (field: number): number => page.numbers[row * Row.LENGTH + field] ?? 0;
-    const [serial, lease_ms, limit_ms] = [read(Row.SERIAL), read(Row.LEASE_MS), read(Row.LIMIT_MS)];
+    const serial = read(Row.SERIAL);
+    const lease_ms = read(Row.LEASE_MS);
+    const limit_ms = read(Row.LIMIT_MS);
     const until_ms = Math.max(read(Row.UNTIL_MS), read(Row.KEPT_SERIAL) === serial ? read(Row.KEPT_UNTIL_MS) : 0);
     if (page.skipped[row] === serial || until_ms - block.now_ms > lease_ms * (1 - USED_FRACTION)) return undefined;
     const has_started = read(Row.HAS_STARTED) === 1;

@@ -83,7 +83,8 @@ export class QueueCalls {
 
   /** Resolves to the receipts of the delivery with this id, or to undefined after a failure. It leases nothing new. */
   async lookUp(request_id: string, lease_ms: number): Promise<string[] | undefined> {
-    const [turn, { group, name }] = [this.#turn, this.#facts];
+    const turn = this.#turn;
+    const { group, name } = this.#facts;
     const body = { group, worker: name, request_id, cancel: true };
     let reply = await this.#post('receive', body, lease_ms);
     if (reply?.field === 'stable_keys') reply = await this.#post('receive', { stable_keys: true, ...body }, lease_ms);

@@ -1,0 +1,44 @@
+/** What a handler has done with one delivery. A lease carries this state, so that workers, steps and the inbox find it. */
+import type { Claims } from './claims.js';
+import type { StepClock } from './step_clock.js';
+import type { WorkflowRun } from './workflow_run.js';
+
+/** A message of `sendOnAck`, as the HTTP API takes it. A promise stands for one whose schema is still running. */
+export type AckSend = object | Promise<object>;
+
+/** The state of the application's code for one delivery. Most handlers leave most of it unset. */
+export class HandlerState {
+  // `Message` sets these, and the settlement sends them.
+
+  /** The messages that the ack sends. */
+  sends: AckSend[] | undefined;
+  /** The last lines of `message.log`, which a nack adds to its reason. */
+  log_tail: string | undefined;
+
+  // The worker sets these.
+
+  /** The promise that the handler has returned. */
+  promise: unknown;
+  /** Ends the worker's wait for that promise, which never settles once its workflow is suspended. */
+  onSuspended: ((result: undefined) => void) | undefined;
+  /** How long other handlers may have kept this one from running, by blocking the event loop. */
+  blocked_ms = 0;
+
+  // These concern workflows.
+
+  /** Set once the application has read `message.step`. */
+  execution: WorkflowRun | undefined;
+  /** Restarts the handler's time limit with each step. */
+  step_clock: StepClock | undefined;
+  /** Names the running call that a suspension would leave unfinished. */
+  cannot_wait_in: 'inbox.once' | 'workBatch' | undefined;
+
+  // The inbox sets these.
+
+  /** Set once `inbox.claim` has been called, also in a step. */
+  claims: Claims | undefined;
+  /** Set once `inbox.claim` has been called outside a step. */
+  has_claim = false;
+  /** Set once `inbox.once` has ended outside a step. A later run would skip it, and might not get its value. */
+  has_inbox_row = false;
+}
