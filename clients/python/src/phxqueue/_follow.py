@@ -1,6 +1,28 @@
-"""Follows the status of a message through long polls.
+"""Implements `Queue.follow`, which yields the status of one message in one group each time that it changes.
 
-A follower has a request in progress only while its caller waits for it, so an abandoned one leaves nothing behind.
+Each call has a `Follower`, which the caller drives through an iterator. The first request reads the status without
+waiting. Its reply has a *tag*, which works like an ETag: the next request names it, and the server answers when the
+status differs or the long poll is over. The iterator skips replies without a change, and ends after it has yielded a
+status with an `outcome`, such as `acknowledged`.
+
+A follower has a request in progress only while its caller waits for it, so an abandoned one leaves nothing behind, and
+a slow one skips statuses. Followers of one client that make the same request at the same time make it only once.
+
+A follower's *phase* says which request it makes next:
+
+| Phase              | Event                                  | Next phase                           |
+|--------------------|----------------------------------------|--------------------------------------|
+| any                | A status with a tag arrives            | tagged, which makes a long poll      |
+| any                | A status without a tag arrives         | untagged, which asks once a second   |
+| first              | Another message has replaced this one  | first, with that message's id        |
+| tagged, untagged   | Another message has replaced this one  | untagged, with that message's id     |
+| tagged, untagged   | A request fails because of an outage   | The same phase, one second later     |
+
+The iterator raises any other failure. In the phase `first` it also raises an outage, once the transport has given up
+its retries, so that a page shows an error instead of nothing. A failure leaves the follower as it was, so its caller
+may try again. The caller's time limit counts from the call of `follow`, and after it each request raises `timeout`.
+
+The coroutines of this module run on the client's I/O thread, except for those of `AsyncStatuses`.
 """
 
 import asyncio
@@ -11,7 +33,7 @@ import math
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import Future
 from dataclasses import dataclass
-from typing import Any, Concatenate, Generic, ParamSpec, overload
+from typing import Any, Concatenate, Generic, Literal, ParamSpec, overload
 from urllib.parse import urlencode
 
 from ._bodies import GroupStatus
@@ -24,45 +46,58 @@ from ._session import POLL_MS, POLL_S_MIN, Session
 
 Params = ParamSpec("Params")
 
-# The time between requests after a failure, and to a server that gives no tag.
+# The time between requests after an outage, and to a server that gives no tag and so cannot wait for a change.
 _UNTAGGED_POLL_S = 1.0
-# How long a request retries beyond its long poll. It then ends, so that an event stream can notice a closed page.
+# How long the transport retries a request beyond the time of a long poll. The follower then makes a new request, after
+# `poll` has returned and an event stream has had the chance to notice a closed page.
 _RETRY_S = 5.0
 
 
 @dataclass(frozen=True)
-class _Question:
-    """One request for a status. Followers with equal questions share the request."""
+class _StatusRequest:
+    """One request for a status. It is hashable, so that equal requests of several followers can be made once."""
 
     session: Session
-    # The path of the queue.
-    path: str
+    queue_path: str
     group: str
     # It is None until the message has been found by its `dedup_id`.
     id: str | None
+    # The table at the top of this module has the transitions.
+    phase: Literal["first", "untagged", "tagged"] = "first"
+    # The tag of the latest reply, in the phase `tagged`.
     tag: str | None = None
-    # Only the first request may give up, so that a page shows an error instead of no status at all.
-    is_first: bool = True
 
-    async def ask(self) -> Json | PhxQueueError:
+    def after_status(self, tag: str | None) -> "_StatusRequest":
+        """Returns the request that follows a reply with this tag."""
+        return dataclasses.replace(self, phase="untagged" if tag is None else "tagged", tag=tag)
+
+    def after_replacement(self, id: str) -> "_StatusRequest":
+        """Returns the request for the message that has replaced this one, to which the old tag does not apply."""
+        return dataclasses.replace(self, id=id, phase="first" if self.phase == "first" else "untagged", tag=None)
+
+    async def send(self) -> Json | PhxQueueError:
+        """Returns the status or the error. If it raised an error that no follower awaits, asyncio would log that."""
         try:
             return await self._read_status()
         except PhxQueueError as error:
             return error
 
     async def _read_status(self) -> Json:
-        transport, path = self.session.transport, f"{self.path}/messages/{self.id}"
-        until = None if self.is_first else now() + POLL_MS / 1000 + _RETRY_S
+        transport = self.session.transport
+        path = f"{self.queue_path}/messages/{self.id}"
+        # None stands for the client's usual time limit.
+        until = None if self.phase == "first" else now() + POLL_MS / 1000 + _RETRY_S
         try:
-            if self.tag is None:
+            if self.phase != "tagged":
                 return await transport.request("GET", f"{path}/status?group={self.group}", until=until)
             query = urlencode({"group": self.group, "changed_from": self.tag})
             return await transport.poll(f"{path}/status?{query}", POLL_MS, now() + _RETRY_S)
         except PhxQueueError as error:
-            # Releases before 0.7.0 lack the route.
             if error.code != "route_not_found":
                 raise
-        groups: list[Json] = (await transport.request("GET", f"{path}?group={self.group}", until=until))["groups"]
+        # Releases before 0.7.0 lack the route, so this reads the whole message, which has no tag.
+        message = await transport.request("GET", f"{path}?group={self.group}", until=until)
+        groups: list[Json] = message["groups"]
         for status in groups:
             if status["group"] == self.group:
                 return status
@@ -70,50 +105,64 @@ class _Question:
 
 
 @dataclass
-class _SharedRequest:
+class _RunningRequest:
+    """A request in progress, and the number of followers that wait for it."""
+
     task: "asyncio.Task[Json | PhxQueueError]"
     followers: int = 0
 
 
-# Only the I/O thread uses this.
-_requests: dict[_Question, _SharedRequest] = {}
+# The requests in progress. Only the I/O thread uses this, so it needs no lock.
+_requests: dict[_StatusRequest, _RunningRequest] = {}
 
 
-async def _ask_together(question: _Question) -> Json:
-    """Joins the request of other followers, because a client has few long polls. The last one to leave ends it."""
-    if (shared := _requests.get(question)) is None:
-        shared = _requests[question] = _SharedRequest(question.session.start(question.ask()))
-    shared.followers += 1
+async def _send_or_join(request: _StatusRequest) -> Json:
+    """Sends a request, or waits for an equal one that is in progress, because a client has few slots for long polls.
+
+    A follower that is cancelled leaves the request running for the others. The last one to leave cancels it.
+    """
+    running = _requests.get(request)
+    if running is None:
+        running = _RunningRequest(request.session.start(request.send()))
+        _requests[request] = running
+    running.followers += 1
     try:
-        reply = await asyncio.shield(shared.task)
+        reply = await asyncio.shield(running.task)
     finally:
-        shared.followers -= 1
-        if shared.followers == 0:
-            del _requests[question]
-            shared.task.cancel()
+        running.followers -= 1
+        if running.followers == 0:
+            del _requests[request]
+            running.task.cancel()
     if isinstance(reply, PhxQueueError):
+        # Each follower raises its own copy, because raising an error changes its traceback.
         raise with_outcome(reply, False)
     return reply
 
 
 @dataclass(frozen=True)
 class _Position:
-    """What a follower has seen, and its next request."""
+    """How far a follower has got. Each request turns one position into the next."""
 
-    question: _Question
+    next_request: _StatusRequest
+    # The earliest time for that request, by `now()`.
     due: float = -math.inf
+    # The latest status, without its tag. It is None in the phase `first`.
     status: Json | None = None
 
 
 class Follower:
-    """Follows a message in one group. `lookup` is the URL that finds the message if it has no `id`."""
+    """Follows a message in one group. Its caller alternates between `request` and `accept`.
+
+    `path` is that of the queue. If `id` is None, the first request finds it with the URL `lookup`, which lacks only the
+    group. `limit_s` is the caller's time limit for all statuses together.
+    """
 
     def __init__(self, session: Session, path: str, group: str, id: str | None, lookup: str, limit_s: float) -> None:
         self._session = session
         self._lookup = lookup
         self._limit_s = limit_s
         self._until = now() + limit_s
-        self._position = _Position(_Question(session, path, group, id))
+        self._position = _Position(_StatusRequest(session, path, group, id))
 
     @property
     def has_ended(self) -> bool:
@@ -121,53 +170,63 @@ class Follower:
         return "outcome" in (self._position.status or {})
 
     def request(self) -> Future[_Position]:
-        """Makes the next request. Its reply counts only with `accept`, so a cancelled wait loses no status."""
+        """Starts the next request. Only `accept` moves the follower on, so a cancelled wait loses no status."""
         return self._session.call(functools.partial(self._advance_in_time, self._position), is_poll=True)
 
     def accept(self, position: _Position) -> GroupStatus | None:
-        """Returns the status of a reply, or None if that has not changed."""
-        earlier, self._position = self._position.status, position
-        if position.status is None or (earlier and _without_times(earlier) == _without_times(position.status)):
+        """Moves the follower to the result of `request`. Returns its status, or None if that has not changed."""
+        earlier = self._position.status
+        self._position = position
+        if position.status is None or (earlier and _without_due_at(earlier) == _without_due_at(position.status)):
             return None
         return GroupStatus(position.status)
 
     async def _advance_in_time(self, position: _Position) -> _Position:
+        """Like `_advance`, but cancels the request and raises `timeout` at the caller's time limit."""
         advancing = self._session.start(self._advance(position))
         try:
             if await any_done(self._until - now(), advancing):
                 return advancing.result()
         finally:
             if not advancing.cancel():
-                # Otherwise asyncio would log an error that has crossed a cancellation.
+                # The task may have failed just as this wait was cancelled, and asyncio would log its unread error.
                 with contextlib.suppress(asyncio.CancelledError):
                     advancing.exception()
-        problem = f'group "{position.question.group}" has not finished the message within {self._limit_s:g} s'
+        problem = f'group "{position.next_request.group}" has not finished the message within {self._limit_s:g} s'
         raise PhxQueueError("timeout", f"{problem}: it stays in the queue", retryable=True)
 
     async def _advance(self, position: _Position) -> _Position:
+        """Makes the next request once it is due, and returns the position after its reply."""
         await asyncio.sleep(max(0, position.due - now()))
-        question, began = position.question, now()
+        request = position.next_request
+        began = now()
         try:
-            if question.id is None:
-                found = await self._session.transport.request("GET", f"{self._lookup}group={question.group}")
-                question = dataclasses.replace(question, id=check_name(found["id"]))
-            status = dict(await _ask_together(question))
+            if request.id is None:
+                # Later requests use the id, because the window of the `dedup_id` may end before the message does.
+                found = await self._session.transport.request("GET", f"{self._lookup}group={request.group}")
+                request = dataclasses.replace(request, id=check_name(found["id"]))
+            # The copy lets this follower remove the tag from a reply that others get too.
+            status = dict(await _send_or_join(request))
         except PhxQueueError as error:
             if error.code == "queue_not_found":
+                # A deleted queue has taken the message with it, so callers need to handle only one code.
                 raise PhxQueueError("message_not_found", error.detail, status=error.status) from error
-            if question.is_first or not (is_transient(error) or is_unexplained(error)):
+            is_outage = is_transient(error) or is_unexplained(error)
+            if request.phase == "first" or not is_outage:
                 raise
-            return _Position(question, now() + _UNTAGGED_POLL_S, position.status)
+            return _Position(request, now() + _UNTAGGED_POLL_S, position.status)
         if "replaced_by" in status:
-            question = dataclasses.replace(question, id=check_name(status["replaced_by"]), tag=None)
-            return _Position(question, began + POLL_S_MIN, position.status)
+            # The caller never sees the outcome `replaced`. It gets the status of the message that runs instead.
+            request = request.after_replacement(check_name(status["replaced_by"]))
+            return _Position(request, began + POLL_S_MIN, position.status)
         tag = status.pop("status_tag", None)
-        pause_s = _UNTAGGED_POLL_S if tag is None else POLL_S_MIN
-        return _Position(dataclasses.replace(question, tag=tag, is_first=False), began + pause_s, status)
+        # Even with a tag, requests keep a short distance, because a proxy may end each long poll at once.
+        interval_s = _UNTAGGED_POLL_S if tag is None else POLL_S_MIN
+        return _Position(request.after_status(tag), began + interval_s, status)
 
 
-def _without_times(status: Json) -> Json:
-    """Each extension of a lease moves `due_at`, which is no change of the status."""
+def _without_due_at(status: Json) -> Json:
+    """Returns a status for a comparison. Each extension of a lease moves `due_at`, which counts as no change."""
     return {**status, "due_at": None}
 
 
@@ -183,7 +242,7 @@ class Statuses(Iterator[GroupStatus]):
         return status
 
     def poll(self) -> GroupStatus | None:
-        """Like `next`, but returns None after a request that has brought no change."""
+        """Like `next`, but returns None after a request without a change. An event stream then sends a heartbeat."""
         if self._follower.has_ended:
             raise StopIteration
         return self._follower.accept(block_on(self._follower.request()))
@@ -208,7 +267,11 @@ class AsyncStatuses(AsyncIterator[GroupStatus]):
 
 
 class following(Generic[Params]):
-    """Decorates a method that returns a follower. It returns an iterator, which is asynchronous in an `Awaiting`."""
+    """Turns a method that returns a `Follower` into one that returns an iterator over its statuses.
+
+    `Queue` and `AsyncQueue` inherit the same method. The first is `Blocking` and gets `Statuses`, and the second is
+    `Awaiting` and gets `AsyncStatuses`. This is a descriptor, so that its overloads can tell that to a type checker.
+    """
 
     def __init__(self, start: Callable[Concatenate[Any, Params], Follower]) -> None:
         @functools.wraps(start)

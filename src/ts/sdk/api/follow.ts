@@ -1,4 +1,27 @@
-/** Follows the status of a message through long polls. */
+/**
+ * Implements `Queue.follow`, which yields the status of one message in one group each time that it changes.
+ *
+ * Each call is a *follower*. It finds the message's id, and then reads the message's *feed*. The followers of one client
+ * that name the same queue, group and id read the same feed, so that many open pages cost one long poll.
+ *
+ * A feed first asks for the status without waiting. The reply has a *tag*, which works like an ETag: the next request
+ * names it, and the server answers when the status differs or the long poll is over. The feed stores only the latest
+ * status, so a slow follower skips some, and a new follower starts with the present one. A follower ends after it has
+ * yielded a status with an `outcome`, such as `acknowledged`.
+ *
+ * | State of a feed | Event                                   | Next state                             |
+ * |-----------------|-----------------------------------------|----------------------------------------|
+ * | polling         | A status without an outcome arrives     | polling                                |
+ * | polling         | Another message has replaced this one   | polling, with that message's id        |
+ * | polling         | Any other status with an outcome        | finished                               |
+ * | polling         | A request fails, or the client closes   | failed, and each follower throws       |
+ * | polling         | The last follower leaves                | abandoned, and the request is aborted  |
+ *
+ * The last three states are final. A feed in one of them takes no new follower, so a later call starts a new feed.
+ *
+ * The transport retries requests through an outage. Until a feed has its first status, it does so only for the client's
+ * `timeoutMs`, so that a page shows an error instead of nothing. After that it retries without a time limit.
+ */
 import { OUTBOX_ID } from '../../common/queue_api/message_fields.js';
 import { now } from '../base/clock.js';
 import { abortError, asPhxQueueError, PhxQueueError } from '../base/errors.js';
@@ -29,20 +52,29 @@ export interface FollowOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+/** The reply with a status. Releases before 0.7.0 give no tag. */
 type TaggedJson = StatusJson & { readonly status_tag?: string };
 
-/** A message in one group. */
+/** The message whose status a feed reads, and the group in which it does. */
 interface Subject {
   readonly queue: string;
   readonly group: string;
   readonly id: string;
 }
 
+/** The table at the top of this file has the transitions. */
+type FeedState =
+  | { readonly name: 'polling' | 'finished' | 'abandoned' }
+  | { readonly name: 'failed'; readonly error: unknown };
+
 const FOLLOW_OPTIONS = new OptionReader<FollowOptions>('follow', { group: 'value', signal: 'signal' }, 'refuse');
-/** The feeds of each client, by the JSON of their subjects. */
+/** The feeds of each client that are in the state `polling`, by the JSON of the subjects with which they began. */
 const FEEDS = new WeakMap<Session, Map<string, StatusFeed>>();
 
-/** See `Queue.follow`. */
+/**
+ * Returns the generator of one follower, which makes no request before its first `next`. The caller stops it early with
+ * `options.signal`, after which it rejects with `aborted`, or with `return`, after which it ends without an error.
+ */
 export function followMessage<Result>(
   session: Session,
   queue: string,
@@ -50,6 +82,7 @@ export function followMessage<Result>(
   options: FollowOptions,
 ): AsyncGenerator<GroupStatus<Result>, void> {
   const { group, signal } = FOLLOW_OPTIONS.read(options);
+  /** Fires when the caller stops in either way. */
   const stop = new AbortController();
 
   async function* generate(): AsyncGenerator<GroupStatus<Result>, void> {
@@ -60,9 +93,11 @@ export function followMessage<Result>(
       for await (const json of feedOf(session, subject).read(stop.signal)) yield toGroupStatus<Result>(json);
     } catch (caught) {
       if (signal?.aborted) throw abortError(signal);
+      // The caller has called `return`.
       if (stop.signal.aborted) return;
       const error = asPhxQueueError(caught);
       if (error.code !== 'queue_not_found') throw error;
+      // A deleted queue has taken the message with it, so callers need to handle only one code.
       throw new PhxQueueError('message_not_found', error.message, { status: error.status, cause: error });
     } finally {
       forgetSignal?.();
@@ -71,7 +106,7 @@ export function followMessage<Result>(
 
   const statuses = generate();
   const finish = statuses.return.bind(statuses);
-  // A generator would return only after the next change, which may be days away.
+  // A generator's own `return` waits for a pending `next`, and so for the next change, which may be days away.
   const stopAndFinish: typeof finish = (value) => {
     stop.abort();
     return finish(value);
@@ -79,6 +114,10 @@ export function followMessage<Result>(
   return Object.assign(statuses, { return: stopAndFinish });
 }
 
+/**
+ * Finds the id and the group. Normally the caller gives the message's id, which needs no request. The id of an outbox row
+ * waits until the relay has sent that row. A `dedupId` is looked up once, because its window may end before the message.
+ */
 async function findSubject(
   session: Session,
   queue: string,
@@ -95,53 +134,63 @@ async function findSubject(
   return { queue, group: group ?? groupOfSelector(which, found) ?? 'default', id: found.id };
 }
 
+/** Returns the feed that is polling for a subject, or starts one. */
 function feedOf(session: Session, subject: Subject): StatusFeed {
   const feeds = FEEDS.get(session) ?? new Map<string, StatusFeed>();
+  FEEDS.set(session, feeds);
   const key = JSON.stringify(subject);
   const feed = feeds.get(key) ?? new StatusFeed(session, subject, () => feeds.delete(key));
-  FEEDS.set(session, feeds.set(key, feed));
+  feeds.set(key, feed);
   return feed;
 }
 
-/** The one long poll that all followers of a message share. It keeps the latest status, so a slow follower skips some. */
+/** Polls the status of one message for all of its followers. It polls whether or not they are waiting in `next`. */
 class StatusFeed {
   readonly #session: Session;
-  readonly #poll = new AbortController();
+  /** Ends the request or the pause in progress. A client that closes also fires it. */
+  readonly #polling = new AbortController();
+  /** Wakes the followers. */
   readonly #changes = new ConditionVariable();
-  /** Is called once, when the feed takes no further followers. */
-  #onEnd: (() => void) | undefined;
+  readonly #onEnd: () => void;
+  #state: FeedState = { name: 'polling' };
   #followers = 0;
+  /** It becomes another object only if the status has changed, so followers compare it by identity. */
   #latest: StatusJson | undefined;
-  #failure: { readonly error: unknown } | undefined;
 
+  /** Starts to poll. `onEnd` is called once, when the feed leaves the state `polling`. */
   constructor(session: Session, subject: Subject, onEnd: () => void) {
     this.#session = session;
     this.#onEnd = onEnd;
-    void this.#run(subject).catch((error: unknown) => {
-      this.#failure = { error };
-      this.#end();
-    });
+    void this.#poll(subject).catch((error: unknown) => this.#end({ name: 'failed', error }));
   }
 
-  /** Yields the latest status and the later ones, up to that with the outcome. */
+  /**
+   * Yields the latest status and the later ones to one follower, up to that with the outcome. If the feed fails, the
+   * follower still gets the latest status before the error.
+   */
   async *read(signal: AbortSignal): AsyncGenerator<StatusJson, void> {
     this.#followers += 1;
     let has_left = false;
-    // The signal may fire while this generator is suspended, and its caller may never resume it.
     const leave = (): void => {
-      if (!has_left) this.#followers -= 1;
+      if (has_left) return;
       has_left = true;
-      if (this.#followers === 0) this.#end();
+      this.#followers -= 1;
+      if (this.#followers === 0) this.#end({ name: 'abandoned' });
       this.#changes.notify();
     };
+    // The `finally` is not enough: the signal may fire at a `yield`, and the caller may never resume this generator.
     const forgetSignal = onAbort(signal, leave);
     try {
-      for (let seen: StatusJson | undefined; seen?.outcome === undefined; ) {
-        await this.#changes.until(() => this.#latest !== seen || this.#failure !== undefined || signal.aborted);
+      let seen: StatusJson | undefined;
+      while (seen?.outcome === undefined) {
+        await this.#changes.until(() => this.#latest !== seen || this.#state.name === 'failed' || signal.aborted);
         if (signal.aborted) throw abortError(signal);
-        if (this.#latest === undefined || this.#latest === seen) throw this.#failure?.error;
-        seen = this.#latest;
-        yield seen;
+        if (this.#latest !== undefined && this.#latest !== seen) {
+          seen = this.#latest;
+          yield seen;
+        } else if (this.#state.name === 'failed') {
+          throw this.#state.error;
+        }
       }
     } finally {
       forgetSignal();
@@ -149,53 +198,60 @@ class StatusFeed {
     }
   }
 
-  async #run(first: Subject): Promise<void> {
+  /** Makes one request after the other, for as long as the state is `polling`. */
+  async #poll(first: Subject): Promise<void> {
     let subject = first;
     let tag: string | undefined;
-    while (this.#latest?.outcome === undefined) {
+    while (this.#state.name === 'polling') {
       const asked_ms = now();
-      const { status_tag, ...status } = await this.#ask(subject, tag);
+      const { status_tag, ...status } = await this.#requestStatus(subject, tag);
       if (status.replaced_by !== undefined) {
-        [subject, tag] = [{ ...subject, id: status.replaced_by }, undefined];
+        // Followers never see the outcome `replaced`. They get the status of the message that runs instead.
+        subject = { ...subject, id: status.replaced_by };
+        tag = undefined;
         continue;
       }
-      if (this.#latest === undefined || withoutTimes(status) !== withoutTimes(this.#latest)) this.#latest = status;
+      if (this.#latest === undefined || withoutDueAt(status) !== withoutDueAt(this.#latest)) this.#latest = status;
       this.#changes.notify();
+      if (status.outcome !== undefined) return this.#end({ name: 'finished' });
       tag = status_tag;
-      if (status.outcome !== undefined) this.#end();
-      await pause(asked_ms + (tag === undefined ? UNTAGGED_POLL_MS : POLL_MS_MIN) - now(), this.#poll.signal);
+      // Even with a tag, requests keep a short distance, because a proxy may end each long poll at once.
+      const interval_ms = tag === undefined ? UNTAGGED_POLL_MS : POLL_MS_MIN;
+      await pause(asked_ms + interval_ms - now(), this.#polling.signal);
     }
   }
 
-  async #ask({ queue, group, id }: Subject, changed_from: string | undefined): Promise<TaggedJson> {
-    const [session, poll] = [this.#session, this.#poll];
+  /** Reads the status: with a long poll if there is the tag of an earlier reply, and otherwise at once. */
+  async #requestStatus({ queue, group, id }: Subject, tag: string | undefined): Promise<TaggedJson> {
+    const session = this.#session;
     const path = pathOf(queue, 'messages', id);
-    // Only the first request may give up, so that a page shows an error instead of no status at all.
     const limit = this.#latest === undefined ? {} : { timeoutMs: Number.POSITIVE_INFINITY };
-    const request = { query: { group, changed_from }, ...limit };
+    const request = { query: { group, changed_from: tag }, ...limit };
     try {
-      return await (changed_from === undefined
-        ? session.poll<TaggedJson>(queue, `${path}/status`, request, poll)
-        : session.longPoll<TaggedJson>(queue, `${path}/status`, request, poll, Number.POSITIVE_INFINITY));
+      return await (tag === undefined
+        ? session.poll<TaggedJson>(queue, `${path}/status`, request, this.#polling)
+        : session.longPoll<TaggedJson>(queue, `${path}/status`, request, this.#polling, Number.POSITIVE_INFINITY));
     } catch (error) {
-      // Releases before 0.7.0 lack the route.
       if (asPhxQueueError(error).code !== 'route_not_found') throw error;
-      const { groups } = await session.poll<FoundJson>(queue, path, { query: { group }, ...limit }, poll);
+      // Releases before 0.7.0 lack the route, so this reads the whole message. Each poll tries the route again.
+      const { groups } = await session.poll<FoundJson>(queue, path, { query: { group }, ...limit }, this.#polling);
       const status = groups.find((each) => each.group === group);
       if (status === undefined) throw new PhxQueueError('group_not_found', `queue "${queue}" has no group "${group}"`);
       return status;
     }
   }
 
-  #end(): void {
-    this.#onEnd?.();
-    this.#onEnd = undefined;
-    this.#poll.abort();
+  /** Moves from `polling` to a final state. A later call does nothing, such as that for the request which this aborts. */
+  #end(state: FeedState): void {
+    if (this.#state.name !== 'polling') return;
+    this.#state = state;
+    this.#onEnd();
+    this.#polling.abort();
     this.#changes.notify();
   }
 }
 
-/** Each extension of a lease moves `due_at`, which is no change of the status. */
-function withoutTimes(status: StatusJson): string {
+/** The text by which two statuses are compared. Each extension of a lease moves `due_at`, which counts as no change. */
+function withoutDueAt(status: StatusJson): string {
   return JSON.stringify({ ...status, due_at: undefined });
 }
