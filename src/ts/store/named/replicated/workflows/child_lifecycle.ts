@@ -1,4 +1,42 @@
-/** Decides what a parent learns when its child ends, dies or is redriven, and applies the parent's aborts. */
+/**
+ * The life of a workflow's child, as the child's own partition sees it. A *child* is a message that a workflow, its
+ * *parent*, has spawned. The parent may be in another partition, and learns about the child only through *notices*.
+ *
+ * Normally a child is `unfinished` from its arrival, and its handler acknowledges it. Its row in `Children` is then
+ * replaced by an `ended` notice with the result. Only the lease group that the parent has named counts: what other
+ * groups do with the same message changes nothing here.
+ *
+ * Two things prolong a child's life, both from feature level 7 on. A dead letter may be redriven, so its row stays. And
+ * a redrive of the parent from an earlier step *replaces* the children of the later steps. A replaced child is aborted,
+ * and the parent does not run again until that child and all its descendants have ended, because their clean-ups could
+ * undo the new work.
+ *
+ * | Phase             | Event                                                      | Next phase        | Notice     |
+ * |-------------------|------------------------------------------------------------|-------------------|------------|
+ * | unfinished        | It is acknowledged, aborted or purged, or expires.         | ended             | `ended`    |
+ * |                   | The same happens to a replaced child.                      | awaiting_children | none       |
+ * |                   | It becomes a dead letter, and that is its outcome.         | dead              | `failed`   |
+ * |                   | It becomes a dead letter, and has `waits_if_dead`.         | dead              | `dead`     |
+ * |                   | It becomes a dead letter below feature level 7.            | ended             | `ended`    |
+ * | dead              | It is redriven.                                            | unfinished        | `redriven` |
+ * |                   | It moves to the dead-letter queue (`forwarded`).           | dead              | none       |
+ * |                   | The parent stops waiting for it (`drop`, `giveUp`).        | dead              | `failed`   |
+ * |                   | A replay of its message is purged or expires.              | dead              | none       |
+ * |                   | A replay of its message ends in another way.               | as if unfinished  |            |
+ * |                   | Its dead letter is gone, and cannot return (`review`).     | ended             | `ended`    |
+ * |                   | It is replaced, and its dead letter is no longer here.     | awaiting_children | none       |
+ * | awaiting_children | Its own children have all ended. This may be true at once. | ended             | `ended`    |
+ * |                   | The same, while the dead-letter queue may still have it.   | dead, and forced  | `ended`    |
+ * |                   | It is redriven.                                            | unfinished        | `redriven` |
+ * | any               | Its lease group is deleted, and its outcome is `lost`.     | ended             | `ended`    |
+ *
+ * The parent counts the first `ended` or `failed` notice as the child's outcome. After `failed` it still remembers the
+ * child, so that an abort can reach it. `dead` and `redriven` change only the parent's status.
+ *
+ * Beside its phase, a child has a `ChildAbort`, which only rises: `none`, `parent_aborted`, `replaced`, `forced`.
+ * A *forced* child is a replaced one whose end has been reported while it was in the dead-letter queue. It sends no more
+ * notices, and if it returns, it is aborted without a clean-up.
+ */
 import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import type { AbortChildrenCommand, DropChildrenCommand } from '../../../../protocol/messages.js';
 import { ResultNote } from '../../../../protocol/queues/methods.js';
@@ -13,7 +51,13 @@ import { isUnfinished } from '../leases/unfinished.js';
 import { type Child, ChildAbort, type Children, type StoppedChild } from './children.js';
 import type { Workflows } from './state.js';
 
-/** Keeps the `Children` of a partition in step with their messages. It has no state of its own. */
+/**
+ * The phase of a child, which follows from its row. An `unfinished` child is in `Children.unfinished`, and an `ended` one
+ * has no row. The other two are in `Children.stopped`, where only `awaiting_children` has an `as_parent`.
+ */
+type ChildPhase = 'unfinished' | 'dead' | 'awaiting_children' | 'ended';
+
+/** Moves the children of a partition from phase to phase. Their state is in `Children`, and this class has none. */
 export class ChildLifecycle {
   readonly #partition: Partition;
   readonly #workflows: Workflows;
@@ -25,21 +69,20 @@ export class ChildLifecycle {
     this.#children = workflows.children;
   }
 
-  /** Notes that a group has finished a message. */
+  // What happens to a child's message. These methods ignore a message that is no child of that group.
+
+  /** Notes that a group has finished a message. `result` is that of an ack. */
   ended(group: LeaseGroup, id: number, ending: ChildEnding, result: Details): void {
     const children = this.#children;
     const child = children.get(id);
     if (child?.group_id !== group.entry.group_id) return;
-    // Only a replay of the dead letter has been discarded.
-    if (children.isDead(id) && (ending === 'purged' || ending === 'expired')) return;
+    // Only a replay of the message has been discarded. The dead letter may still be redriven.
+    if ((ending === 'purged' || ending === 'expired') && this.#phaseOf(id) === 'dead') return;
     const details = detailsOf(group, id, ending, result);
     if (ending === 'dead_lettered' && hasFeature(this.#partition.level, 'dead_children')) {
-      const dead = { ...child, forwarded_ms: 0, as_parent: 0 };
-      if (child.waits_if_dead === 1) {
-        children.stop(dead);
-        children.report(dead, ChildState.dead);
-      } else this.#fail(dead, details);
+      this.#becomeDead(child, details);
     } else if (child.abort === ChildAbort.replaced) {
+      // A child that is already awaiting its children keeps its `as_parent`.
       this.#endReplaced(group, { as_parent: 0, ...child, forwarded_ms: 0 }, ending);
     } else children.end(child, ending, details);
   }
@@ -60,7 +103,10 @@ export class ChildLifecycle {
     return true;
   }
 
-  /** Ends a child if its message is gone, as after a purge or the drop of a dead letter. */
+  /**
+   * Ends a child if nothing keeps it alive any more. Callers use it after the events that do not call `ended`: a purge,
+   * the drop of a dead letter, the deletion of a group, and the end of a replaced child's last own child.
+   */
   review(id: number): void {
     const children = this.#children;
     const child = children.get(id);
@@ -72,13 +118,22 @@ export class ChildLifecycle {
     }
     if (isUnfinished(this.#partition, group, id)) return;
     const stopped = children.stopped.get(id);
-    if (stopped === undefined) this.#workflows.ended(group, id, 'purged');
-    else if (stopped.as_parent === 0 && group.dead.firstWithId(id) !== undefined) return;
-    else if (child.abort === ChildAbort.replaced) this.#endReplaced(group, stopped, 'aborted');
+    if (stopped === undefined) {
+      // The child is `unfinished`, but its message is gone. This call ends its journal too, and comes back to `ended`.
+      this.#workflows.ended(group, id, 'purged');
+      return;
+    }
+    if (this.#phaseOf(id) === 'dead' && hasDeadLetter(group, id)) return;
+    if (child.abort === ChildAbort.replaced) this.#endReplaced(group, stopped, 'aborted');
     else if (!this.#mayReturn(stopped)) children.end(child, 'dead_lettered', this.#lastErrorOf(child));
   }
 
-  /** Gives their outcomes to awaited children that have left the dead-letter queue, and returns their number. */
+  // The end of a parent's wait for a child in the dead-letter queue.
+
+  /**
+   * Reports children as failed that have left the dead-letter queue without a redrive, and returns their number. It
+   * changes only those for which their parents still wait, and which moved there at or before `through_ms`.
+   */
   drop({ ids, through_ms }: DropChildrenCommand): number {
     const { stopped, awaited_elsewhere } = this.#children;
     let count = 0;
@@ -86,17 +141,19 @@ export class ChildLifecycle {
       const child = awaited_elsewhere.has(id) ? stopped.get(id) : undefined;
       if (child === undefined || child.forwarded_ms > through_ms) continue;
       // The row stays, because a replay of the dead-letter queue can still bring the child back.
-      this.#fail(child, this.#lastErrorOf(child));
+      this.#reportFailure(child, this.#lastErrorOf(child));
       count += 1;
     }
     return count;
   }
 
-  /** Like `drop`, for a child that the dead-letter queue may still have. */
+  /** Like `drop`, after an operator has forced the abort of a child that the dead-letter queue may still have. */
   giveUp(group: LeaseGroup, id: number): void {
     if (this.#children.stopped.get(id)?.group_id === group.entry.group_id)
       this.drop({ ids: [id], through_ms: Number.POSITIVE_INFINITY });
   }
+
+  // Aborts that come from the parent.
 
   /** Whether a message is a child whose replacement waits for its end. */
   isReplaced(group: LeaseGroup, id: number): boolean {
@@ -104,26 +161,27 @@ export class ChildLifecycle {
     return child?.group_id === group.entry.group_id && child.abort === ChildAbort.replaced;
   }
 
-  /** Whether `abort` would change a child. */
+  /** Whether `abort` would change a child. The parent's master repeats its request, and a repetition needs no command. */
   needsAbort(id: number, is_replaced: boolean): boolean {
     const child = this.#children.get(id);
     const group = child && this.#partition.groups.get(child.group_id);
     if (child === undefined || group === undefined) return false;
     if (is_replaced && child.abort < ChildAbort.replaced) return true;
-    return isUnfinished(this.#partition, group, id)
-      ? !group.isAbortRequested(id)
-      : this.#children.isDead(id) && child.abort === ChildAbort.none;
+    if (isUnfinished(this.#partition, group, id)) return !group.isAbortRequested(id);
+    return this.#phaseOf(id) === 'dead' && child.abort === ChildAbort.none;
   }
 
-  /** Aborts children, and returns their number. A dead letter is only marked, unless it is replaced. */
+  /** Aborts children because their parent was aborted or has replaced them, and returns the number that it has changed. */
   abort({ ids, reason, are_replaced }: AbortChildrenCommand, now: CommandContext): number {
     const children = this.#children;
     const location = now.locate(reason);
     let count = 0;
     for (const id of ids) {
-      const [child, stopped] = [children.get(id), children.stopped.get(id)];
+      const child = children.get(id);
       if (child === undefined || !this.needsAbort(id, are_replaced)) continue;
       const abort = Math.max(child.abort, are_replaced ? ChildAbort.replaced : ChildAbort.parent_aborted);
+      const stopped = children.stopped.get(id);
+      // The child keeps its phase. An unfinished one records only a replacement, because its message has the abort.
       if (stopped !== undefined) children.stop({ ...stopped, abort });
       else if (are_replaced) children.resume({ ...child, abort });
       this.#abortMessage(child, location, are_replaced, now);
@@ -133,7 +191,7 @@ export class ChildLifecycle {
     return count;
   }
 
-  /** Aborts a redriven child whose abort has missed it in the dead-letter queue, or that must not clean up any more. */
+  /** Aborts a redriven child if its abort came while it was in the dead-letter queue, or if it is forced. */
   abortAgain(group: LeaseGroup, id: number): void {
     const child = this.#children.unfinished.get(id);
     if (child?.group_id !== group.entry.group_id || child.abort === ChildAbort.none) return;
@@ -142,28 +200,55 @@ export class ChildLifecycle {
       this.#partition.useControl().abort(id, this.#partition.laneGroup(child.group_id), null, is_forced);
   }
 
+  /**
+   * Passes an abort on to a child's message. A dead letter is only marked, so that the abort applies after a redrive. A
+   * replaced one is also redriven at once for its clean-up, unless the queue has a dead-letter queue.
+   */
   #abortMessage({ key: id, group_id }: Child, reason: RecordLocation, is_replaced: boolean, now: CommandContext): void {
     const partition = this.#partition;
-    const [group, control] = [partition.laneGroup(group_id), partition.useControl()];
+    const group = partition.laneGroup(group_id);
+    const control = partition.useControl();
     if (isUnfinished(partition, group, id)) {
       if (!group.isAbortRequested(id)) control.abort(id, group, reason);
-    } else if (this.#children.isDead(id)) {
-      const is_here = group.dead.firstWithId(id) !== undefined;
+    } else if (this.#phaseOf(id) === 'dead') {
+      const is_here = hasDeadLetter(group, id);
       // Nothing would remove the mark of a message that has left the partition. `abortAgain` covers its return.
       if (is_here || partition.copiesOf(id).length > 0) control.of(group).markDead(id, reason);
       if (is_here && is_replaced && partition.settings.dead_letter_queue === '') redriveAborted(group, id, now);
     }
   }
 
-  /** Reports a dead letter as the outcome of its child. A restored parent may still count a later result. */
-  #fail(child: StoppedChild, details: Details): void {
-    this.#children.stop({ ...child, waits_if_dead: 0 });
-    this.#children.report(child, ChildState.failed, 'dead_lettered', details);
+  // The phases, and the transitions that several events have in common.
+
+  #phaseOf(id: number): ChildPhase {
+    const children = this.#children;
+    if (children.unfinished.has(id)) return 'unfinished';
+    if (children.isDead(id)) return 'dead';
+    return children.stopped.has(id) ? 'awaiting_children' : 'ended';
   }
 
-  /** A replaced child ends after its own children, because their clean-ups could undo the new work too. */
+  /** Enters `dead`. The dead letter is the child's outcome, unless the parent has asked to wait for a redrive. */
+  #becomeDead(child: Child, error: Details): void {
+    const dead = { ...child, forwarded_ms: 0, as_parent: 0 };
+    if (child.waits_if_dead === 1) {
+      this.#children.stop(dead);
+      this.#children.report(dead, ChildState.dead);
+    } else this.#reportFailure(dead, error);
+  }
+
+  /** Reports a dead letter as the outcome of its child, which stays `dead`. A restored parent may count a later result. */
+  #reportFailure(child: StoppedChild, error: Details): void {
+    this.#children.stop({ ...child, waits_if_dead: 0 });
+    this.#children.report(child, ChildState.failed, 'dead_lettered', error);
+  }
+
+  /**
+   * Enters `awaiting_children`, and replaces the child's own children. It leaves that phase as soon as none of them is
+   * left, which is at once for most children, and otherwise in a later call from `review`.
+   */
   #endReplaced(group: LeaseGroup, child: StoppedChild, ending: ChildEnding): void {
     const { spawned, journals, children } = this.#workflows;
+    // This is the key under which the partition knows the child as a parent, or 0 if it has spawned nothing.
     const as_parent = child.as_parent || (journals.get(group, child.key)?.parent ?? 0);
     if (child.as_parent === 0) for (const part of spawned.partsOf(as_parent)) spawned.replace(part);
     if (spawned.statsOf(as_parent).replaced > 0) {
@@ -174,6 +259,7 @@ export class ChildLifecycle {
     if (this.#mayReturn(child)) children.stop({ ...child, as_parent: 0, abort: ChildAbort.forced });
   }
 
+  /** Whether a child has moved to the dead-letter queue, and that queue may still have it. */
   #mayReturn({ forwarded_ms }: StoppedChild): boolean {
     return forwarded_ms > 0 && forwarded_ms > this.#workflows.released_ms;
   }
@@ -186,10 +272,15 @@ export class ChildLifecycle {
   }
 }
 
+/** Whether a group has a message among its own dead letters, as opposed to those in the dead-letter queue. */
+function hasDeadLetter({ dead }: LeaseGroup, id: number): boolean {
+  return dead.firstWithId(id) !== undefined;
+}
+
 /** The result of a message that has just been acknowledged, or the reason for which it has just failed. */
 function detailsOf({ control, dead, reasons }: LeaseGroup, id: number, ending: ChildEnding, result: Details): Details {
   if (ending === 'acknowledged') return result;
   const reason = ending === 'dead_lettered' ? reasons.get(dead.last_position) : control?.aborts.get(id);
-  // The note tells an expired lease, which has no record, from a reason that the parent must not see.
+  // A dead letter has no reason if its last lease expired. The note tells that from a reason that the parent must not see.
   return { location: reason ?? null, note: ending === 'dead_lettered' ? ResultNote.STORED : ResultNote.NONE };
 }
