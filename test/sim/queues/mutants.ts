@@ -1,6 +1,7 @@
 /** Deliberate bugs in named queues. The simulator must catch each one, and must name the rule that it breaks. */
 import type { PlantedMutant } from '../../support/mutants.js';
 
+const BACKLOG = 'store/named/replicated/leases/lanes/backlog.js';
 const SCHEDULER = 'store/named/replicated/leases/lanes/scheduler.js';
 const OUTCOMES = 'store/named/replicated/leases/outcomes.js';
 const GROUP_CONTROL = 'store/named/replicated/leases/control/group_control.js';
@@ -75,8 +76,8 @@ export const MUTANTS: readonly PlantedMutant[] = [
     violation: /two leases of a key:/,
     changes: [
       {
-        file: 'store/named/replicated/leases/lanes/lane_group.js',
-        from: 'if (!this.unsettled.setSuccessor(key_hash, next) && next !== 0)',
+        file: BACKLOG,
+        from: 'if (!group.unsettled.setSuccessor(key_hash, next) && next !== 0)',
         to: 'if (next !== 0)',
       },
     ],
@@ -86,9 +87,15 @@ export const MUTANTS: readonly PlantedMutant[] = [
     violation: /key out of order:/,
     changes: [
       {
-        file: 'store/named/replicated/leases/lanes/lane_group.js',
+        file: BACKLOG,
+        from: 'offerSuccessor(position) {',
+        to: `successorOf(key_hash) { return this.#group.unsettled.successorOf(key_hash); }
+          offerSuccessor(position) {`,
+      },
+      {
+        file: 'store/named/replicated/leases/lanes/taken_messages.js',
         from: "if (to === 'ready')",
-        to: `const successor = to === 'backoff' ? this.unsettled.successorOf(delivery.ref.key_hash) : 0;
+        to: `const successor = to === 'backoff' ? this.#backlog.successorOf(delivery.ref.key_hash) : 0;
           if (successor !== 0) this.unblocked(successor);
           if (to === 'ready')`,
       },
@@ -104,7 +111,7 @@ export const MUTANTS: readonly PlantedMutant[] = [
     violation: /key out of order:|two leases of a key:/,
     changes: [
       {
-        file: 'store/named/replicated/leases/lanes/lane_group.js',
+        file: BACKLOG,
         from: 'if (!is_blocked)',
         to: 'if (!is_blocked || lane % 16 === (9 ^ 4))',
       },

@@ -74,7 +74,7 @@ export class QueueLimits {
       ),
       usage(
         'waiting_sends',
-        fullest(({ waiting_sends }) => waiting_sends.used_share),
+        fullest(({ waiting_sends }) => waiting_sends.used_fraction),
       ),
     ];
   }

@@ -1,7 +1,8 @@
 import type { PlantedMutant } from '../../../support/mutants.js';
 
 const LEASES = 'store/named/replicated/leases';
-const [LANE_GROUP, SCHEDULER] = [`${LEASES}/lanes/lane_group.js`, `${LEASES}/lanes/scheduler.js`];
+const BACKLOG = `${LEASES}/lanes/backlog.js`;
+const SCHEDULER = `${LEASES}/lanes/scheduler.js`;
 
 /** The bugs in filters and holds that the simulator must find. */
 export const FILTER_MUTANTS: readonly PlantedMutant[] = [
@@ -9,15 +10,17 @@ export const FILTER_MUTANTS: readonly PlantedMutant[] = [
     name: 'a message overtakes its key across a skipped message',
     violation: /key overtaken:/,
     changes: [
-      { file: LANE_GROUP, from: '(this.filter ?? this.#shared).chains', to: 'this.#shared.chains' },
-      { file: LANE_GROUP, from: 'ref.key_hash !== 0 && this.filter === null', to: 'ref.key_hash !== 0' },
+      { file: BACKLOG, from: '(this.#group.filter ?? this.#shared).chains', to: 'this.#shared.chains' },
+      { file: BACKLOG, from: 'ref.key_hash !== 0 && this.#group.filter === null', to: 'ref.key_hash !== 0' },
       { file: `${LEASES}/lanes/shared_backlog.js`, from: 'groups.some(usesSharedChains)', to: 'true' },
     ],
   },
   {
     name: 'a replay leaves out an unsettled message of another kind',
     violation: /key overtaken:/,
-    changes: [{ file: LANE_GROUP, from: '!this.taken.has(position) && !this.filter', to: '!this.filter' }],
+    changes: [
+      { file: `${LEASES}/lanes/replay.js`, from: '!this.#taken.positions.has(position) && !filter', to: '!filter' },
+    ],
   },
   {
     name: 'a new message ignores the filter',
@@ -47,6 +50,6 @@ export const FILTER_MUTANTS: readonly PlantedMutant[] = [
   {
     name: 'a resume ends no hold',
     violation: /held without a hold:/,
-    changes: [{ file: LANE_GROUP, from: 'this.scheduler.endHolds();', to: ';' }],
+    changes: [{ file: `${LEASES}/lanes/lane_group.js`, from: 'this.scheduler.endHolds();', to: ';' }],
   },
 ];

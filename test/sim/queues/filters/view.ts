@@ -83,7 +83,7 @@ export function viewOf(
     groups.set(entry.group_id, {
       entry,
       started,
-      open: new Set([...rows.keys()].filter((position) => started.has(position) || group.holds(position))),
+      open: new Set([...rows.keys()].filter((position) => started.has(position) || group.hasYetToSettle(position))),
       unexamined: new Set(group.filter?.unexamined.from(0)),
       leases: new Map(Array.from(unsettled.in_flight.values(), ({ id, lease }) => [id, lease])),
     });

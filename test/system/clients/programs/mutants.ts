@@ -23,7 +23,7 @@ export const SAGA_MUTANTS: readonly PlantedMutant[] = [
   {
     name: 'a redrive drops a pending abort',
     violation: /^step after an abort:/,
-    changes: [{ file: `${STORE}/leases/lanes/lane_group.js`, from: '!keeps_abort && ', to: '' }],
+    changes: [{ file: `${STORE}/leases/lanes/redrives.js`, from: '!keeps_abort && ', to: '' }],
   },
   {
     name: 'a redrive from a step drops a caught abort',

@@ -251,7 +251,7 @@ export class MemoryBudget {
     if (workflows?.spawned.targets.size && unsettled.count >= allowance && busy < allowance) {
       // Parents have used up the allowance, and only their children can end them.
       const search = { from: this.#children_from.get(group) ?? 1, steps: new StepBudget(CHILD_SEARCH_STEPS) };
-      const child = partition.laneGroup(group.entry.group_id).nextChild(search);
+      const child = partition.laneGroup(group.entry.group_id).selection.nextChild(search);
       this.#children_from.set(group, search.from);
       if (child !== undefined) return { max: allowance - busy, children_from: child.id };
     }

@@ -3,7 +3,7 @@
  * a restore sets the hold, and the one command ends it.
  *
  *   command                 kind 91 | version 1 | the id of the restore
- *   section "last_restore"  id (bytes u32, text) | is held u32 | since_ms u64
+ *   section "last_restore"  id (bytes u32, text) | has a restore hold u32 | since_ms u64
  */
 import { levelOf } from '../../../common/queue_api/feature_levels.js';
 import { SectionReader, SectionWriter } from '../../shared/sections.js';
@@ -65,10 +65,10 @@ export const LAST_RESTORE_FEATURE: Feature<LastRestore, EndRestoreHoldCommand> =
     if (section === undefined) return { id: '', hold: null };
     const reader = new SectionReader(section, 'snapshot');
     const id = Buffer.from(reader.sized()).toString();
-    const is_held = reader.u32() !== 0;
+    const has_restore_hold = reader.u32() !== 0;
     const since_ms = reader.u64();
     reader.end();
-    return { id, hold: is_held ? { since_ms } : null };
+    return { id, hold: has_restore_hold ? { since_ms } : null };
   },
 };
 

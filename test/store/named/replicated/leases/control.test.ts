@@ -6,6 +6,7 @@ import { AfterGapMachine } from '../../../../../src/ts/store/backup/after_gap.js
 import { StoreRenewal } from '../../../../../src/ts/store/backup/renewal.js';
 import { TwoCutMachine } from '../../../../../src/ts/store/backup/two_cuts.js';
 import { mix } from '../../../../../src/ts/store/named/replicated/leases/digests.js';
+import { purgeGroup, purgeOneDelayed } from '../../../../../src/ts/store/named/replicated/leases/purge.js';
 import { timeToNextTimer } from '../../../../../src/ts/store/named/replicated/leases/tick.js';
 import { like } from '../../../../support/like.js';
 import { IS_SOAK } from '../../../../support/tiers.js';
@@ -515,10 +516,10 @@ const AFTER_ABORT: Record<string, [act: (queue: Jobs, id: number) => unknown, de
   'its due time': [(queue) => queue.tick(5_000), [1, 1]],
   'an abort in the other group': [(queue, id) => queue.abort(id, 2), [1, 1]],
   'its cancellation': [(queue, id) => queue.partition.cancel(id), [1, 1]],
-  'a purge': [(queue) => queue.partition.purge(queue.group(1)), [0, 2]],
+  'a purge': [(queue) => purgeGroup(queue.partition, queue.group(1)), [0, 2]],
   'a purge of it alone': [
     ({ partition }, id) =>
-      partition.delayed.table.withId(id).map((ref) => partition.purgeDelayed(partition.laneGroup(1), ref)),
+      partition.delayed.table.withId(id).map((ref) => purgeOneDelayed(partition, partition.laneGroup(1), ref)),
     [1, 2],
   ],
 };

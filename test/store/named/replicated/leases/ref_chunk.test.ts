@@ -132,30 +132,30 @@ const CHANGES_IN_PLACE: Record<string, Change> = {
 
 for (const [name, change] of Object.entries(CHANGES_IN_PLACE)) {
   test(`${name} leaves the references and lanes of a snapshot unchanged`, (t) => {
-    for (const share of ['shareRefs', 'shareLanes'] as const) {
+    for (const method of ['refsForSnapshot', 'lanesForSnapshot'] as const) {
       const chunk = new RefChunk(8);
       for (const lane of [1, 2, 3, 4]) chunk.insert(chunk.count, refAt(10 * lane, { lane }));
-      const shared = chunk[share]();
+      const shared = chunk[method]();
       const before = shared.slice();
       change(chunk);
-      t.deepEqual(shared, before, share);
+      t.deepEqual(shared, before, method);
     }
   });
 
   test(`${name} copies nothing if the chunk has already been copied since the last snapshot`, (t) => {
     const chunk = chunkOf(4, 8);
-    chunk.shareRefs();
+    chunk.refsForSnapshot();
     chunk.insert(0, refAt(5));
     const { buffer } = chunk.editLocations();
     change(chunk);
-    t.is(chunk.shareRefs().buffer, buffer);
+    t.is(chunk.refsForSnapshot().buffer, buffer);
   });
 }
 
 test('appending a reference and removing the first one copy nothing after a snapshot', (t) => {
   const chunk = chunkOf(4, 8);
-  const { buffer } = chunk.shareRefs();
+  const { buffer } = chunk.refsForSnapshot();
   chunk.insert(4, refAt(50));
   chunk.remove(0);
-  t.is(chunk.shareRefs().buffer, buffer);
+  t.is(chunk.refsForSnapshot().buffer, buffer);
 });

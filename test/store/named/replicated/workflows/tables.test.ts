@@ -51,9 +51,9 @@ function startJournal() {
 
 test('the result of a child goes to its parent only from its own group, and only if the parent may read it', (t) => {
   const children = twoChildren();
-  t.true(children.sharesResult(1, 1));
-  t.false(children.sharesResult(1, 2));
-  t.false(children.sharesResult(2, 1));
+  t.true(children.reportsResult(1, 1));
+  t.false(children.reportsResult(1, 2));
+  t.false(children.reportsResult(2, 1));
 });
 
 test('a child takes state until its notice is removed, and so does its sender', (t) => {

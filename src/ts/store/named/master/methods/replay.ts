@@ -31,7 +31,7 @@ export async function replayGroup(
     estimated_count = await estimate(
       partition,
       group,
-      group.replayedFrom(partition.positionSince(since_ms), only_skipped),
+      group.replay.positionsFrom(partition.positionSince(since_ms), only_skipped),
     );
   return context.apply(target, 'replay', { since_ms, only_skipped, estimated_count, renewal, change: record });
 }

@@ -56,7 +56,7 @@ export function hasRoomForDetails(context: QueueContext, target: QueueTarget, id
   const partition = context.partition(target);
   // A large spawn keeps its children's queue at the memory limit, and their parent must still get their results.
   const goesToParent = (id: number): boolean =>
-    partition.control?.workflows?.children.sharesResult(id, target.group_id) === true;
+    partition.control?.workflows?.children.reportsResult(id, target.group_id) === true;
   return has_space && (context.memory.hasRoom(partition) || ids.some(goesToParent));
 }
 

@@ -47,15 +47,19 @@ export function encodeRelayCommand(command: Init<RelayCommand>): Uint8Array[] {
   return [Uint8Array.of(RELAY_KIND, VERSION), encode('RelayCommand', command)];
 }
 
-/** A held cluster waits for its silent relays, so it neither expires nor evicts them. */
-function changeRelays(relays: RelayTable, { put, forget, expire_before_ms }: RelayCommand, is_held: boolean): void {
+/** During a restore hold, a cluster waits for its silent relays, so it neither expires nor evicts them. */
+function changeRelays(
+  relays: RelayTable,
+  { put, forget, expire_before_ms }: RelayCommand,
+  has_restore_hold: boolean,
+): void {
   relays.delete(forget);
-  if (expire_before_ms > 0 && !is_held)
+  if (expire_before_ms > 0 && !has_restore_hold)
     for (const { id, seen_ms } of relays.values()) if (seen_ms < expire_before_ms) relays.delete(id);
   if (put === undefined) return;
   relays.delete(put.id);
   if (relays.size >= RELAYS_MAX) {
-    if (is_held) return;
+    if (has_restore_hold) return;
     const [silent_longest = ''] = relays.keys();
     relays.delete(silent_longest);
   }

@@ -49,13 +49,13 @@ export class WaitingSends implements Relocatable {
   }
 
   /** The largest used part of any of `WAITING_SEND_LIMITS`. */
-  get used_share(): number {
+  get used_fraction(): number {
     if (this.count === 0) return 0;
     const { per_target_queue, in_all, target_partitions_max } = WAITING_SEND_LIMITS;
-    const shareOf = ({ count, bytes }: MessageSum, limits: { messages_max: number; bytes_max: number }): number =>
+    const fractionOf = ({ count, bytes }: MessageSum, limits: { messages_max: number; bytes_max: number }): number =>
       Math.max(count / limits.messages_max, bytes / limits.bytes_max);
-    const of_queues = Array.from(this.#targets.values(), (each) => shareOf(sumOf(each.values()), per_target_queue));
-    return Math.max(this.#target_count / target_partitions_max, shareOf(this.sum, in_all), ...of_queues);
+    const of_queues = Array.from(this.#targets.values(), (each) => fractionOf(sumOf(each.values()), per_target_queue));
+    return Math.max(this.#target_count / target_partitions_max, fractionOf(this.sum, in_all), ...of_queues);
   }
 
   /** When the oldest send was added, by the wall clock, or Infinity if none waits. */

@@ -66,16 +66,16 @@ class Page {
   /** One bit for each row that is in use. */
   used = 0;
   /** Whether a snapshot refers to the buffer, which must then be copied before it changes. */
-  is_shared = false;
+  is_in_snapshot = false;
   /** The index of each row in its heap, and its batch. Neither is part of the buffer that a snapshot shares. */
   readonly heap_indexes = new Array<number>(PAGE_ROWS).fill(0);
   readonly batches = new Array<LeaseBatch | null>(PAGE_ROWS).fill(null);
 
   /** Returns `view`, after copying it if a snapshot refers to it. */
   writable(): DataView {
-    if (this.is_shared) {
+    if (this.is_in_snapshot) {
       this.view = new DataView(this.view.buffer.slice(0));
-      this.is_shared = false;
+      this.is_in_snapshot = false;
     }
     return this.view;
   }
@@ -221,14 +221,15 @@ export class DeliveryRows {
     for (const page of this.#pages) writer.i32(page?.used ?? 0);
     for (const page of this.#pages) {
       if (page === undefined) continue;
-      page.is_shared = true;
+      page.is_in_snapshot = true;
       writer.attach(new Uint8Array(page.view.buffer));
     }
   }
 
   /** Fills an empty collection, and returns the numbers of the used rows. Throws LOG_CORRUPT. */
   decode(reader: SectionReader): number[] {
-    const [masks, rows]: [number[], number[]] = [[], []];
+    const masks: number[] = [];
+    const rows: number[] = [];
     for (let left = reader.u32(); left > 0; left -= 1) masks.push(reader.i32());
     for (const [number, used] of masks.entries()) {
       this.#pages.push(undefined);

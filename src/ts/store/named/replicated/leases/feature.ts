@@ -42,8 +42,10 @@ import type { LeaseGroup } from './lease_group.js';
 import { STEP_MESSAGES_MAX } from './limits.js';
 import type { Partition } from './partition.js';
 import { endWaits } from './pending_waits.js';
+import { purgeGroup } from './purge.js';
 import { replacedError } from './replacements.js';
 import { renewRedriven } from './replays/new_keys.js';
+import { rescheduleMessage } from './reschedule.js';
 import { applyReturn } from './returns.js';
 import { endDueTimers, settleLeases } from './settle.js';
 import { GroupPartitions } from './state.js';
@@ -250,7 +252,7 @@ function applyToPartition(
     return null;
   }
   if (reschedule?.id === 0) return endWaits(partition, reschedule.waits, now);
-  if (reschedule !== undefined) return partition.reschedule(reschedule, command.group_id, now);
+  if (reschedule !== undefined) return rescheduleMessage(partition, reschedule, command.group_id, now);
   const group = partition.group(command.group_id);
   if (lease !== undefined) {
     // At level 3, the group's timers go first, because they share their steps with the due messages.
@@ -265,7 +267,7 @@ function applyToPartition(
   if (replay !== undefined) return applyReplay(partition, group, replay, now);
   if (purge !== undefined) {
     if (purge.forget_dedup_ids) partition.dedup.clear();
-    const count = partition.purge(group);
+    const count = purgeGroup(partition, group);
     partition.control?.purged_delays.sweep(now.steps());
     partition.shared?.catchUp(now.steps());
     return count;

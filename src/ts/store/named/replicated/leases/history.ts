@@ -42,7 +42,7 @@ export function logBytes({ count, bytes }: Pick<MessageSum, 'count' | 'bytes'>):
 export function historySum({ messages, history_end, shared }: Partition): MessageSum {
   const sum =
     history_end === Number.POSITIVE_INFINITY ? new MessageSum().merge(messages.sum) : messages.sumBefore(history_end);
-  if (shared !== null && shared.groups.length > 0) sum.merge(shared.held_sum, -1);
+  if (shared !== null && shared.groups.length > 0) sum.merge(shared.needed_sum, -1);
   return sum;
 }
 
@@ -58,8 +58,8 @@ export function historyBytes(partition: Partition): number {
 /** The oldest message of the history, if it became ready at or before `through_ms`. */
 export function oldestInHistory(partition: Partition, through_ms = Number.POSITIVE_INFINITY): MessageRef | undefined {
   const { messages, shared, history_end } = partition;
-  if (shared?.held.count === messages.count) return undefined;
-  const [ref] = shared === null ? [messages.first] : messages.outside([shared.held], through_ms);
+  if (shared?.needed.count === messages.count) return undefined;
+  const [ref] = shared === null ? [messages.first] : messages.outside([shared.needed], through_ms);
   return ref !== undefined && ref.position < history_end && ref.time_ms <= through_ms ? ref : undefined;
 }
 
@@ -94,7 +94,7 @@ export function trimHistory(
   const workflows = partition.control?.workflows;
   workflows?.history.release(ended_through_ms);
   let excess_bytes = bytes_max < 0 ? 0 : historyBytes(partition) - bytes_max;
-  if (workflows && excess_bytes > 0 && shared.held.count < messages.count) {
+  if (workflows && excess_bytes > 0 && shared.needed.count < messages.count) {
     const [oldest] = removable(partition);
     const is_history = oldest !== undefined && oldest.position < history_end;
     workflows.history.release(is_history ? oldest.time_ms : wall_ms);
@@ -124,19 +124,19 @@ function readyThrough({ settings: { history_ms }, level }: Partition, wall_ms: n
   return wall_ms - history_ms - (history_ms > 0 && hasFeature(level, 'history_from_end') ? END_PRECISION_MS : 0);
 }
 
-/** The sets of the positions that must stay: a group holds or replays them, or their ends have not been released. */
+/** The sets of the positions that must stay: a group needs or replays them, or their ends have not been released. */
 function keptSets({ shared, control }: Partition): PositionSet[] {
   const logs = shared?.groups.flatMap(({ ends }) => (ends === null ? [] : [ends.positions, ends.unrecorded])) ?? [];
   const replays = shared?.groups.flatMap(({ filter }) => (filter?.unexamined.count ? filter.unexamined : [])) ?? [];
   const workflows = control?.workflows?.history.positions;
   // Removing a message may end a workflow. Without the copy, the effect of that would depend on the table's chunks.
-  return [shared?.held ?? [], workflows?.count ? new PositionSet().addAll(workflows) : [], replays, logs].flat();
+  return [shared?.needed ?? [], workflows?.count ? new PositionSet().addAll(workflows) : [], replays, logs].flat();
 }
 
 /** From level 3 on: the messages that nothing keeps, and that became ready up to a time. */
 function removable(partition: Partition, through_ms = NEVER): Iterable<MessageRef> {
   const { messages, shared } = partition;
-  if (shared?.held.count === messages.count || (messages.first?.time_ms ?? 0) > through_ms) return [];
+  if (shared?.needed.count === messages.count || (messages.first?.time_ms ?? 0) > through_ms) return [];
   return messages.outside(keptSets(partition), through_ms);
 }
 

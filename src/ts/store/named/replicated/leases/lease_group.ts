@@ -128,8 +128,8 @@ export abstract class LeaseGroup {
   /** The unsettled messages, in ascending order from a position on. */
   abstract unsettledFrom(position: number): Iterable<Delivery>;
 
-  /** The references to a message in the backlog. `shared` is those that the partition has. */
-  abstract backlogWith(id: number, shared: readonly MessageRef[]): MessageRef[];
+  /** The references to a message in the backlog. `copies` is those that the partition has. */
+  abstract backlogWith(id: number, copies: readonly MessageRef[]): MessageRef[];
 
   /** Sets up a new group, whose backlog is empty or has all messages that the partition keeps. */
   abstract start(at_latest: boolean, end_position: number): void;
@@ -196,7 +196,7 @@ export abstract class LeaseGroup {
     return this.control.isAborted(id) || (this.workflows?.aborts.stateOf(this, id) ?? 0) !== AbortState.none;
   }
 
-  /** Whether the holder of a message's lease must be told of an abort. A later holder finds a caught one in the journal. */
+  /** Whether the owner of a message's lease must be told of an abort. A later owner finds a caught one in the journal. */
   isAbortPending(id: number): boolean {
     if (this.control === null) return false;
     if (this.control.isAborted(id)) return true;
@@ -286,11 +286,11 @@ export abstract class LeaseGroup {
   }
 
   /**
-   * Removes a message from the group's own tables, and returns whether the group had not finished with it. `shared` is
+   * Removes a message from the group's own tables, and returns whether the group had not finished with it. `copies` is
    * the partition's references to the message, which the caller removes.
    */
-  cancel(id: number, shared: readonly MessageRef[]): boolean {
-    const waiting = this.backlogWith(id, shared);
+  cancel(id: number, copies: readonly MessageRef[]): boolean {
+    const waiting = this.backlogWith(id, copies);
     for (const ref of waiting) {
       this.withdraw(ref);
       this.ledger.settle(ref, 'discarded');
@@ -305,7 +305,7 @@ export abstract class LeaseGroup {
   /** The messages that were settled or are in the group's tables. This must equal `ledger.entered`. */
   accountedFor(): MessageSum {
     const sum = new MessageSum().merge(this.ledger.settled).merge(this.backlogSum());
-    // Reading a million retries every second would hold up the other queues.
+    // Reading a million retries every second would delay the other queues.
     if (this.unsettled.count > RECONCILED_READS_MAX) return sum.merge(this.unsettled.sum);
     for (const { ref } of this.unsettled.values()) sum.add(ref);
     return sum;

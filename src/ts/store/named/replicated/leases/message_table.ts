@@ -181,7 +181,8 @@ export class MessageTable implements Relocatable {
   /** The highest position below this one, or 0 if there is none. */
   lastBefore(position: number): number {
     const number = this.#chunkWith(RefField.position, position);
-    const [earlier, chunk] = [this.#chunks[number - 1], this.#chunks[number]];
+    const earlier = this.#chunks[number - 1];
+    const chunk = this.#chunks[number];
     const index = chunk === undefined ? 0 : indexWith(chunk, RefField.position, position);
     if (chunk !== undefined && index > 0) return chunk.field(index - 1, RefField.position);
     return earlier === undefined ? 0 : lastOf(earlier, RefField.position);
@@ -204,7 +205,8 @@ export class MessageTable implements Relocatable {
   /** The references from one position to below another, or only those of them that have a `key_hash`. */
   between(from: number, before: number, key_hash?: number): MessageRef[] {
     const found: MessageRef[] = [];
-    const [first, last] = [this.#chunkWith(RefField.position, from), this.#chunkWith(RefField.position, before)];
+    const first = this.#chunkWith(RefField.position, from);
+    const last = this.#chunkWith(RefField.position, before);
     for (const chunk of this.#chunks.slice(first, last + 1)) {
       const end = indexWith(chunk, RefField.position, before);
       for (let index = indexWith(chunk, RefField.position, from); index < end; index += 1) {
@@ -451,14 +453,14 @@ export class MessageTable implements Relocatable {
     writer.u32(this.count + (this.lane_count > 0 ? HAS_LANES : 0) + (this.#kind_count > 0 ? HAS_KINDS : 0));
     if (this.lane_count > 0) {
       writer.u32(this.lane_count);
-      for (const chunk of this.#chunks) writer.attach(chunk.shareLanes());
+      for (const chunk of this.#chunks) writer.attach(chunk.lanesForSnapshot());
     }
     if (this.#kind_count > 0) {
       writer.reserve(4);
       writer.u32(this.#kind_count);
-      for (const chunk of this.#chunks) writer.attach(chunk.shareKinds());
+      for (const chunk of this.#chunks) writer.attach(chunk.kindsForSnapshot());
     }
-    for (const chunk of this.#chunks) writer.attach(chunk.shareRefs());
+    for (const chunk of this.#chunks) writer.attach(chunk.refsForSnapshot());
   }
 
   /** Fills an empty table. Throws LOG_CORRUPT. */
@@ -560,7 +562,8 @@ function membersIn(chunk: RefChunk, set: PositionSet): number {
 function unionIn(chunk: RefChunk, sets: readonly PositionSet[]): PositionSet {
   const present = sets.filter((set) => membersIn(chunk, set) > 0);
   const sufficient = present.find((set) => present.length === 1 || membersIn(chunk, set) === chunk.count);
-  const [first, last] = [chunk.field(0, RefField.position), lastOf(chunk, RefField.position)];
+  const first = chunk.field(0, RefField.position);
+  const last = lastOf(chunk, RefField.position);
   return sufficient ?? present.reduce((union, set) => union.addAll(set, first, last), new PositionSet());
 }
 

@@ -1,4 +1,22 @@
-import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
+/**
+ * The replicated state of one partition: its messages, and the lease groups that consume them.
+ *
+ * A message's record stays in the log, and the partition has only a reference to it. Normally a send appends that
+ * reference to the table `messages`, and each group adds it to its backlog (`makeReady`). From then on each group leases
+ * and settles the message by itself (lease_group.ts). A message that no group needs any more is *history*. It stays in
+ * the table, for replays and for its status, until a tick removes it (history.ts).
+ *
+ * A message with a delay first waits in `delayed`, where no group has it. It moves to `messages` when it falls due
+ * (`releaseDue`), and enters the groups that exist at that time.
+ *
+ * A message has two numbers. Its *position* is its place in a table, and all tables draw their positions from one counter.
+ * Its *id* is normally its first position, and never changes. A message gets a new position when it falls due, and a
+ * redrive adds a second reference with the same id. `copiesOf` returns all references to one message.
+ *
+ * This class owns the tables and the groups, and has the changes that concern all groups. feature.ts applies each command,
+ * mostly through a file of its own such as append.ts, grant.ts, settle.ts or purge.ts. Those files write the public
+ * fields directly. The state of an optional feature is null until a command needs it.
+ */
 import { assert } from '../../../../errors.js';
 import {
   decode,
@@ -7,7 +25,6 @@ import {
   type PartitionConfig,
   type QueueEntry,
   type QueueSettings,
-  type RescheduleCommand,
   type ShareCommand,
 } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
@@ -16,15 +33,11 @@ import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import { DurableSources } from '../durable_sources.js';
 import { WaitingSends } from '../forwarding/waiting_sends.js';
 import { Schedules } from '../schedules/state.js';
-import { rescheduleWait } from '../workflows/waits.js';
 import type { CommandContext } from './command.js';
 import { JobControl } from './control/job_control.js';
 import { DedupWindow } from './dedup_window.js';
 import { DelayedMessages } from './delayed_messages.js';
-import { DeliveryState } from './delivery.js';
-import { EndLog } from './end_log.js';
 import type { HistoryCut } from './history.js';
-import type { KindFilter } from './lanes/kind_filter.js';
 import { LaneGroup } from './lanes/lane_group.js';
 import { SharedBacklog } from './lanes/shared_backlog.js';
 import type { LeaseGroup, MessageSource } from './lease_group.js';
@@ -33,24 +46,10 @@ import { type GroupPair, upgradeGroups } from './level_2/upgrade.js';
 import { equalShare, LimitShares, MAX_BYTES_ID } from './limit_shares.js';
 import { STATE_WEIGHTS } from './limits.js';
 import type { LogUse } from './log_use.js';
-import { type MessageRef, type MessageRun, MessageSum, movedRef } from './message_ref.js';
+import { type MessageRef, type MessageRun, movedRef } from './message_ref.js';
 import { MessageTable, type RecordCopy, type Relocatable, TableId } from './message_table.js';
-import { decodePartitionSections, encodePartitionSections } from './partition_sections.js';
+import { decodeOptionalParts, encodeOptionalParts, FIRST_PART_BIT, optionalPartBits } from './partition_parts.js';
 import { isUnfinished } from './unfinished.js';
-
-/** The bit of the encoded number of sources that announces the control state. */
-const HAS_CONTROL = 2 ** 31;
-/** The bits that announce the `level_5_parts` of the control state, and the groups' logs of ends. */
-const HAS_LEVEL_5_CONTROL = 2 ** 30;
-const HAS_ENDS = 2 ** 29;
-/** The bit that announces the shares of the queue's limits. */
-const HAS_SHARES = 2 ** 28;
-/** The bit that announces the cut of the history. */
-const HAS_HISTORY_CUT = 2 ** 27;
-/** The bit that announces the state of filters and holds. */
-const HAS_FILTERS_OR_HOLDS = 2 ** 26;
-/** The bit that announces the tagged sections. It is the last such bit, because new state gets a section instead. */
-const HAS_SECTIONS = 2 ** 25;
 
 /** The cost in steps that each group adds to making a message ready. */
 const ENTER_COST = 1 / 8;
@@ -65,61 +64,84 @@ export interface NamedTable {
 
 /** The replicated state of one partition of a named queue, or of one queue of a pub that has lease groups. */
 export class Partition implements MessageSource {
+  // The identity and the settings.
+
   /** The partition's number in its store. */
   readonly queue_id: number;
-  /** The position of the partition among those of its queue. */
+  /** The place of the partition among those of its queue, from 0. */
   readonly index: number;
-  /** The queue as of the last install, with only the first of its partitions. */
+  /** The queue's entry in the catalog as of the last `configure`, with only the first of its partitions. */
   queue: QueueEntry;
   settings: QueueSettings;
-  /** The feature level and the time of the command that is changing the partition. No snapshot has them. */
-  level = 0;
-  wall_ms = 0;
-  /** The `state_bytes` and the `dedup_id`s after the last change, which the sums of the Paxos group contain. */
-  counted_bytes = 0;
-  counted_dedup_ids = 0;
-  /** What `logUseOf` has measured, or null after a change. */
-  log_use: LogUse | null = null;
+  /** Whether a group has the setting `kinds`. */
+  has_filters = false;
+
+  // The messages and the groups.
+
+  /** The messages that have become ready, in that order. It includes the history. */
   readonly messages = new MessageTable();
-  /** What the groups' lanes have in common. It exists exactly if the partition `has_lanes`. */
-  shared: SharedBacklog | null = null;
+  /** The messages that are not due yet. Each filter counts those that its group would get. */
   readonly delayed = new DelayedMessages((ref, sign) => {
     for (const { filter } of this.shared?.groups ?? []) filter?.countDelayed(ref, sign);
   });
+  /** The lease groups by id, in the order of the catalog. */
+  readonly groups = new Map<number, LeaseGroup>();
+  /** The indexes of `messages` that all groups use. It is null only below feature level 3. See `has_lanes`. */
+  shared: SharedBacklog | null = null;
   /** The messages that are being returned to the queue whose dead letters they are (returns.ts). */
   readonly returning = new MessageTable();
+  /** The messages that the partition has accepted for other partitions, and has not moved there yet. */
+  readonly waiting_sends = new WaitingSends(this);
+  #last_position = 0;
+  /** The `history_end` while the queue has no group: its last groups had settled all messages before this position. */
+  #groupless_history_end = 0;
+
+  // What lets a send recognise a duplicate.
+
+  /** The recent `dedup_id`s. */
   readonly dedup = new DedupWindow();
-  /** By id, in the order of the catalog. */
-  readonly groups = new Map<number, LeaseGroup>();
   /** For each group or partition that forwards messages to this one, the highest sequence number that it has sent. */
   readonly sources = new Map<string, number>();
   readonly durable_sources = new DurableSources();
-  readonly waiting_sends = new WaitingSends(this);
+
+  // Optional features.
+
+  /** The state of aborts, workflows and the other features that control single jobs. `useControl` creates it. */
+  control: JobControl | null = null;
   /** Null until a schedule has used the partition. */
   schedules: Schedules | null = null;
-  /** Null while no round of balancing has set a share. */
+  /** The partition's shares of the queue's limits. It is null until a round of balancing has set one. See `shareOf`. */
   shares: LimitShares | null = null;
-  control: JobControl | null = null;
-  /** It may be outdated, so read it with `currentCut`. */
+  /** The last time that a limit has cut the history short. It may be outdated, so read it with `currentCut`. */
   history_cut: HistoryCut | null = null;
+  /** The messages from this id on have the hashes of their kinds. Earlier ones pass every filter. */
+  first_hashed_id = Number.POSITIVE_INFINITY;
+  /** The messages from this id on were stored while the queue had `stable_keys`. */
+  first_stable_id = Number.POSITIVE_INFINITY;
   /** For a pub: the items up to this cursor were there before a first group that started at the latest. */
   copied_after = 0;
   /** For a pub: all items up to this cursor have been copied into the partition or skipped. */
   copied_through = 0;
+
+  // Statistics.
+
   /** The number of messages ever stored. */
   sent = 0;
   /** The number of messages that expired while the queue had no group. */
   expired = 0;
   /** The number of messages that every group has skipped because of its `kinds`. */
   unmatched = 0;
-  first_hashed_id = Number.POSITIVE_INFINITY;
-  /** The messages from this id on were stored while the queue had `stable_keys`. */
-  first_stable_id = Number.POSITIVE_INFINITY;
-  /** Whether a group has `kinds`. */
-  has_filters = false;
-  #last_position = 0;
-  /** The `history_end` while the queue has no group: its last groups had settled all messages before this position. */
-  #groupless_history_end = 0;
+
+  // What the Paxos group's state (state.ts) notes around each change. No snapshot has these fields.
+
+  /** The feature level and the time of the command that is changing the partition. */
+  level = 0;
+  wall_ms = 0;
+  /** The `state_bytes` and the number of `dedup_id`s after the last change, which the sums of the Paxos group contain. */
+  counted_bytes = 0;
+  counted_dedup_ids = 0;
+  /** What `logUseOf` has measured, or null after a change. */
+  log_use: LogUse | null = null;
 
   constructor(queue_id: number, { queue, index }: PartitionConfig, has_lanes: boolean) {
     assert(queue !== undefined, 'the configuration of a partition has its queue');
@@ -136,12 +158,17 @@ export class Partition implements MessageSource {
     return this.shared !== null;
   }
 
-  /** Whether commands may apply a `MessageRun` at once. The control state must see each message in its turn. */
+  /**
+   * Whether commands may handle a run, which is a range of consecutive messages, in one step. The `control` state must see
+   * each message in its turn, so a partition that has it uses no runs.
+   */
   get allows_runs(): boolean {
     return this.shared !== null && this.control === null;
   }
 
-  /** The size with which the partition counts against `STATE_BYTES_MAX`. */
+  // Sizes and limits.
+
+  /** The size with which the partition counts against `STATE_BYTES_MAX`, the limit of a Paxos group's state. */
   get state_bytes(): number {
     const { partition, dedup_id, source } = STATE_WEIGHTS;
     let bytes =
@@ -152,12 +179,18 @@ export class Partition implements MessageSource {
     return bytes + this.dedup.count * dedup_id + this.sources.size * source;
   }
 
-  /** The state that the tenants of the delayed messages will take. It counts at once, because nothing can refuse it later. */
+  /**
+   * The state that the tenants of the delayed messages will take in the groups. It counts from the send on, because
+   * nothing can refuse a message when it falls due.
+   */
   get delayed_tenant_bytes(): number {
     return this.delayed.lane_count * this.groups.size * STATE_WEIGHTS.tenant;
   }
 
-  /** The size that counts against `max_bytes`: delayed messages, and those that the slowest group has not settled. */
+  /**
+   * The size that counts against `max_bytes`: the delayed messages, and those that the slowest group has not settled.
+   * Without a group, it has the messages that wait for the first one.
+   */
   get unconsumed_bytes(): number {
     if (this.has_filters) return this.#unsettled_bytes + this.delayed.table.sum.bytes;
     let bytes = this.groups.size === 0 ? this.messages.sumFrom(this.history_end).bytes : 0;
@@ -170,30 +203,7 @@ export class Partition implements MessageSource {
     let bytes = 0;
     for (const { ledger } of this.groups.values()) bytes += ledger.open_bytes;
     // The first sum counts a message once for each group, and the second still has those of a recent purge.
-    return Math.min(bytes, this.shared?.held_sum.bytes ?? 0);
-  }
-
-  /** The history is the messages before this position that no group holds. */
-  get history_end(): number {
-    let end = this.groups.size === 0 ? this.#groupless_history_end : Number.POSITIVE_INFINITY;
-    for (const group of this.groups.values())
-      if (group instanceof Level2Group) end = Math.min(end, group.next_position);
-    return end;
-  }
-
-  /** Whether the current command's purge of a group covers the delayed messages. */
-  get purges_delayed(): boolean {
-    return this.groups.size === 1 || hasFeature(this.level, 'purge_of_delayed');
-  }
-
-  /** Whether such a purge must not just delete them, because another group needs them or the history keeps their status. */
-  get #marks_purged_delays(): boolean {
-    return this.groups.size > 1 || (this.settings.history_ms > 0 && hasFeature(this.level, 'purge_of_delayed'));
-  }
-
-  /** A position that is higher than all positions so far. */
-  get end_position(): number {
-    return this.#last_position + 1;
+    return Math.min(bytes, this.shared?.needed_sum.bytes ?? 0);
   }
 
   /** The `concurrency` of a group, or the queue's `max_bytes` for `MAX_BYTES_ID`. 0 means unlimited. */
@@ -201,7 +211,7 @@ export class Partition implements MessageSource {
     return group_id === MAX_BYTES_ID ? this.settings.max_bytes : this.group(group_id).settings.concurrency;
   }
 
-  /** The part of `limitOf` that this partition may use. */
+  /** The part of `limitOf` that this partition may use. All partitions get equal parts until balancing moves them. */
   shareOf(group_id: number): number {
     const limit = this.limitOf(group_id);
     const { partitions } = this.settings;
@@ -210,11 +220,30 @@ export class Partition implements MessageSource {
     return this.shares?.of(group_id, limit) ?? initial;
   }
 
-  /** Applies a step of a round of balancing, and returns whether it was accepted. */
+  /** Applies a step of a round of balancing. Returns false if the limit has changed since, or a later round has begun. */
   setShare(group_id: number, command: ShareCommand): boolean {
     if (command.limit !== this.limitOf(group_id)) return false;
     this.shares ??= new LimitShares();
     return this.shares.apply(group_id, command, this.shareOf(group_id));
+  }
+
+  // Positions.
+
+  /**
+   * The history is the messages before this position that no group needs. It is normally Infinity, because the groups
+   * say which messages they need. Without a group, the messages from this position on wait for the first one. Below
+   * feature level 3, it is the position of the slowest group.
+   */
+  get history_end(): number {
+    let end = this.groups.size === 0 ? this.#groupless_history_end : Number.POSITIVE_INFINITY;
+    for (const group of this.groups.values())
+      if (group instanceof Level2Group) end = Math.min(end, group.next_position);
+    return end;
+  }
+
+  /** The position that `newPosition` returns next. */
+  get end_position(): number {
+    return this.#last_position + 1;
   }
 
   /** The position of the first message that became ready at or after a time, or Infinity. */
@@ -222,25 +251,29 @@ export class Partition implements MessageSource {
     return this.messages.firstSince(time_ms)?.position ?? Number.POSITIVE_INFINITY;
   }
 
+  /** Returns a position that is higher than all earlier ones. */
   newPosition(): number {
     this.#last_position += 1;
     return this.#last_position;
   }
 
-  useControl(): JobControl {
-    assert(this.shared !== null, 'the partition is at feature level 4');
-    this.control ??= new JobControl(this);
-    this.shared.control = this.control;
-    return this.control;
+  /** Continues the positions, and so the message ids, after a higher one. */
+  skipPositions(through: number): void {
+    this.#last_position = through;
   }
 
-  /** The references to a message in the table. One that was neither delayed nor redriven needs no search. */
+  // Questions about messages.
+
+  /** The references to a message in `messages`. A message that was neither delayed nor redriven needs no search. */
   copiesOf(id: number): MessageRef[] {
     const usual = this.shared?.first_copies.hasCopy(id) === false ? this.messages.get(id) : undefined;
     return usual?.id === id ? [usual] : this.messages.withId(id);
   }
 
-  /** Whether a group has yet to settle a message. A dead letter is settled. Without groups, the first one will get it. */
+  /**
+   * Whether a message is delayed, or some group has yet to settle it. A dead letter counts as settled. In a queue without
+   * groups, it says whether the message still waits for the first one.
+   */
   isUnsettled(id: number): boolean {
     const { delayed, groups, control } = this;
     if (delayed.table.firstWithId(id) !== undefined) return true;
@@ -255,7 +288,10 @@ export class Partition implements MessageSource {
     );
   }
 
-  /** Whether a message is unsettled and not aborted in a group. Group 0 means any, or the first one of a queue without. */
+  /**
+   * Whether a group has yet to finish a message, and has neither aborted it nor will skip it. Group 0 means any group. In
+   * a queue without groups, it is the same as `isUnsettled`.
+   */
   willRun(id: number, group_id = 0): boolean {
     if (this.groups.size === 0) return this.isUnsettled(id);
     const groups = group_id === 0 ? [...this.groups.values()] : [this.group(group_id)];
@@ -269,7 +305,10 @@ export class Partition implements MessageSource {
     return id >= this.first_stable_id;
   }
 
-  /** Whether a lost cluster may have delivered a message. Without `stable_keys`, only resent `pending` rows count. */
+  /**
+   * After a restore: whether the lost cluster may have delivered a message. Without `stable_keys`, that is known only for
+   * the `pending` rows of an outbox that were sent again.
+   */
   mayHaveRun(id: number): boolean {
     return this.control?.may_have_run.has(id) === true;
   }
@@ -280,10 +319,7 @@ export class Partition implements MessageSource {
     return this.delayed.table.count - (this.control?.purged_delays.of(entry.group_id)?.count ?? 0);
   }
 
-  /** Continues the positions, and so the message ids, after a higher one. */
-  skipPositions(through: number): void {
-    this.#last_position = through;
-  }
+  // The groups.
 
   /** Returns a group. Throws QueueError if it has been deleted or has not been installed yet. */
   group(group_id: number): LeaseGroup {
@@ -301,34 +337,65 @@ export class Partition implements MessageSource {
     return group;
   }
 
-  /** Adopts a version of the queue: updates the settings, and creates and deletes groups. */
+  /** Returns `control`, and creates it if necessary. */
+  useControl(): JobControl {
+    assert(this.shared !== null, 'the partition is at feature level 4');
+    this.control ??= new JobControl(this);
+    this.shared.control = this.control;
+    return this.control;
+  }
+
+  /** Adopts a version of the queue's catalog entry: updates the settings, and creates and deletes groups. */
   configure(queue: QueueEntry): void {
     this.queue = queue;
     this.settings = settingsOf(queue);
     if (this.settings.stable_keys) this.first_stable_id = Math.min(this.first_stable_id, this.end_position);
     this.has_filters = queue.groups.some(({ kinds }) => kinds.length > 0);
+    const had_groups = this.groups.size > 0;
+    // When the last group goes, the messages that were not settled wait for the next one instead of becoming history.
+    if (had_groups && queue.groups.length === 0)
+      this.#groupless_history_end = Math.min(...Array.from(this.groups.values(), (group) => group.settledBefore()));
+    const deleted = this.#installGroups(queue);
+    this.#dropGroups(deleted);
+    this.#listLaneGroups();
+    // The messages that a first group skips have waited for another one, so their history must count from now.
+    if (!had_groups && this.has_filters)
+      this.shared?.groups[0]?.endings.recordTimesLater(this.messages.positionsFrom(this.#groupless_history_end));
+    this.control?.purged_delays.review();
+  }
+
+  /** Makes `groups` match a catalog entry, and returns the groups that the entry no longer has. */
+  #installGroups(queue: QueueEntry): LeaseGroup[] {
     const earlier = new Map(this.groups);
-    const had_groups = earlier.size > 0;
-    if (queue.groups.length === 0 && earlier.size > 0) {
-      this.#groupless_history_end = Math.min(...Array.from(earlier.values(), (group) => group.settledBefore()));
-    }
     this.groups.clear();
     for (const entry of queue.groups) {
       const settings = settingsOf(queue, entry);
       const group = earlier.get(entry.group_id) ?? this.#newGroup(entry, settings);
-      if (!earlier.delete(entry.group_id)) group.start(entry.starts_at_latest, this.end_position);
+      const is_new = !earlier.delete(entry.group_id);
+      if (is_new) group.start(entry.starts_at_latest, this.end_position);
       group.configure(entry, settings);
       this.groups.set(entry.group_id, group);
     }
-    for (const group_id of earlier.keys()) this.shares?.forget(group_id);
-    for (const deleted of earlier.values()) if (deleted instanceof LaneGroup) deleted.dropAll();
-    if ([...earlier.values()].some(({ dead, workflows }) => dead.count > 0 || workflows !== null))
-      this.control?.startSweep();
-    this.#listLaneGroups();
-    // The messages that a first group skips have waited for another one, so their history must count from now.
-    if (!had_groups && this.has_filters)
-      this.shared?.groups[0]?.recordEndsLater(this.messages.positionsFrom(this.#groupless_history_end));
-    this.control?.purged_delays.review();
+    return [...earlier.values()];
+  }
+
+  /** Frees what deleted groups have used. Ticks then release their messages, and sweep the rows of `control`. */
+  #dropGroups(deleted: readonly LeaseGroup[]): void {
+    for (const { entry } of deleted) this.shares?.forget(entry.group_id);
+    for (const group of deleted) if (group instanceof LaneGroup) group.dropAll();
+    if (deleted.some(({ dead, workflows }) => dead.count > 0 || workflows !== null)) this.control?.startSweep();
+  }
+
+  #newGroup(entry: GroupEntry, settings: QueueSettings): LeaseGroup {
+    return this.shared === null
+      ? new Level2Group(this, entry, settings)
+      : new LaneGroup(this, this.shared, entry, settings);
+  }
+
+  /** Updates `shared.groups`, which has the same groups as `groups`, as an array of `LaneGroup`s. */
+  #listLaneGroups(): void {
+    if (this.shared !== null)
+      this.shared.groups = [...this.groups.values()].filter((group) => group instanceof LaneGroup);
   }
 
   /** Converts the partition from feature level 2 to level 3. */
@@ -346,7 +413,12 @@ export class Partition implements MessageSource {
     upgradeGroups(pairs, this.messages, shared);
   }
 
-  /** Appends a message to the backlog of every group, except those that skip it or have purged it while it was `delayed`. */
+  // Messages that become ready.
+
+  /**
+   * Appends a message to `messages`, and normally to the backlog of every group. A group does not get it if its filter
+   * skips it, or if it has purged it during its delay. `delayed` is the reference that the message had during that delay.
+   */
   makeReady(ref: MessageRef, delayed?: MessageRef): void {
     const purgers = delayed && this.control?.purged_delays.take(delayed.position);
     if (purgers?.length || this.has_filters) this.#makeReadyForSome(ref, purgers);
@@ -360,7 +432,10 @@ export class Partition implements MessageSource {
     if (delayed !== undefined && this.has_filters) this.control?.workflows?.reviewSkipped(ref);
   }
 
-  /** Like `makeReady`, for new messages that have the time of the current command. Requires `allows_runs`. */
+  /**
+   * Like `makeReady`, for a run of new messages that have the time of the current command. It requires `allows_runs`, and
+   * falls back to single messages while ticks have work left from a replay or a purge, or after the time was set back.
+   */
   makeRunReady(run: MessageRun, wall_ms: number): void {
     const { shared } = this;
     if (shared === null || shared.is_behind || wall_ms < this.messages.newest_ms) {
@@ -372,7 +447,7 @@ export class Partition implements MessageSource {
     }
   }
 
-  /** Makes some of the delayed messages that are due ready, in the order of their due times. */
+  /** Makes the due messages ready, earliest first, as far as the command's steps go. Later commands do the rest. */
   releaseDue(now: CommandContext): void {
     const { wall_ms } = now;
     const cost = 1 + ENTER_COST * (this.shared?.groups.length ?? 0);
@@ -382,43 +457,52 @@ export class Partition implements MessageSource {
     }
   }
 
-  /** Discards a group's messages, and returns their number. */
-  purge(group: LeaseGroup): number {
-    if (!this.purges_delayed || this.delayed.table.count === 0) return group.purge();
-    if (group instanceof LaneGroup && group.filter)
-      return this.#purgeFilteredDelays(group, group.filter) + group.purge();
-    const { table } = this.delayed;
-    const purged_before = this.control?.purged_delays.of(group.entry.group_id);
-    const delayed = new MessageSum()
-      .merge(table.sum)
-      .merge((purged_before && table.sumOf(purged_before)) ?? new MessageSum(), -1);
-    group.ledger.entered.merge(delayed);
-    group.ledger.settleAll(delayed, 'discarded');
-    group.control?.delayEnded();
-    if (this.#marks_purged_delays) this.useControl().purged_delays.addAll(this.laneGroup(group.entry.group_id));
-    else {
-      this.control?.startSweep();
-      this.control?.purged_delays.clear();
-      this.delayed.clear();
+  /**
+   * Makes a message ready for the groups that accept it, and marks it as skipped or purged in the others. The ledgers of
+   * the `purgers` have already counted it, at the time of their purge.
+   */
+  #makeReadyForSome(ref: MessageRef, purgers: readonly LaneGroup[] = []): void {
+    const takers: LaneGroup[] = [];
+    for (const group of this.shared?.groups ?? []) {
+      if (purgers.includes(group)) continue;
+      if (group.accepts(ref)) takers.push(group);
+      else {
+        group.outcomes.bulk.skipped.add(ref.position);
+        // Only a message that was delayed can have a caller that already waits for its outcome.
+        if (ref.id !== ref.position) group.onSettled?.(ref.id);
+      }
     }
-    return delayed.count + group.purge();
+    this.shared?.append(ref, takers);
+    for (const { ledger } of takers) ledger.entered.add(ref);
+    for (const group of purgers) {
+      group.outcomes.bulk.purged.add(ref.position);
+      this.useControl().of(group).gaps.add(ref.position);
+    }
+    if (takers.length + purgers.length === 0) this.unmatched += 1;
   }
 
-  /** Discards a delayed message for one group. It stays while another group needs it. */
-  purgeDelayed(group: LaneGroup, ref: MessageRef): void {
-    if (!this.#marks_purged_delays) {
-      this.discardDelayed(ref);
-      return;
+  /** Does the same for a run. It marks the whole run as skipped first, so a message costs only the groups that take it. */
+  #makeRunReadyForSome({ refs, first, last }: MessageRun, shared: SharedBacklog): void {
+    for (const { outcomes } of shared.groups) outcomes.bulk.skipped.addRange(first, last);
+    const takers_of_kind = new Map<number | undefined, LaneGroup[]>();
+    for (const ref of refs) {
+      let takers = takers_of_kind.get(ref.kind_hash);
+      if (takers === undefined) {
+        takers = shared.groups.filter((group) => group.accepts(ref));
+        takers_of_kind.set(ref.kind_hash, takers);
+      }
+      for (const { outcomes, ledger } of takers) {
+        outcomes.bulk.skipped.delete(ref.position);
+        ledger.entered.add(ref);
+      }
+      shared.append(ref, takers);
+      if (takers.length === 0) this.unmatched += 1;
     }
-    group.ledger.entered.add(ref);
-    group.ledger.settle(ref, 'discarded');
-    group.control?.delayEnded(ref.id);
-    this.useControl().purged_delays.add(group, ref);
-    group.workflows?.review(ref.id);
-    group.onSettled?.(ref.id);
   }
 
-  /** Removes a delayed message for all groups. `is_in_history` means that the caller has added it to the table. */
+  // Messages that leave for all groups.
+
+  /** Removes a delayed message for all groups. `is_in_history` means that the caller has added it to `messages`. */
   discardDelayed(ref: MessageRef, is_in_history = false): void {
     for (const group of this.groups.values()) {
       if (!group.getsDelayed(ref)) continue;
@@ -435,6 +519,7 @@ export class Partition implements MessageSource {
   /** Removes a message for all groups, also from the history. Returns false if the partition does not have it. */
   cancel(id: number): boolean {
     const [delayed] = this.delayed.table.withId(id);
+    // Below feature level 3, each group keeps its redriven copies in a table of its own.
     const refs = this.messages.withId(id).slice(0, this.has_lanes ? undefined : 1);
     let is_found = delayed !== undefined || refs.length > 0;
     if (delayed !== undefined) this.discardDelayed(delayed);
@@ -447,56 +532,14 @@ export class Partition implements MessageSource {
     return is_found;
   }
 
-  /**
-   * Moves the end of a message's delay, or else of its wait in a group, to a time on the wall clock. Group 0 means all.
-   * Returns the number of waits that it has changed.
-   */
-  reschedule(
-    { id, due_ms, name_hash, generation }: Pick<RescheduleCommand, 'id' | 'due_ms' | 'name_hash' | 'generation'>,
-    group_id: number,
-    now: CommandContext,
-  ): number {
-    const groups = group_id === 0 ? this.groups.values() : [this.group(group_id)];
-    const [delayed] = name_hash === 0 ? this.delayed.table.withId(id) : [];
-    if (delayed !== undefined) {
-      this.delayed.remove(delayed.position);
-      const moved = movedRef(delayed, this.newPosition(), Math.max(due_ms, now.wall_ms));
-      if (due_ms <= now.wall_ms) this.makeReady(moved, delayed);
-      else {
-        this.delayed.add(moved);
-        this.control?.purged_delays.mark(moved.position, this.control.purged_delays.take(delayed.position));
-      }
-      return 1;
-    }
-    // A call without a group may be meant for one group's retry, and must not skip another group's approval.
-    const spares_events = group_id === 0 && hasFeature(now.level, 'guarded_reschedule') && this.#isShared(id, now);
-    let count = 0;
-    for (const group of groups) {
-      const { unsettled } = group;
-      const delivery = unsettled.get(id);
-      if (delivery?.state !== DeliveryState.BACKOFF) continue;
-      const { is_postponed, is_suspended } = delivery;
-      if (is_suspended)
-        count += Number(rescheduleWait(group, delivery, due_ms, now, { name_hash, generation, spares_events }));
-      if (is_suspended || name_hash !== 0) continue;
-      if (due_ms <= now.wall_ms) unsettled.setState(delivery, DeliveryState.WAITING);
-      else {
-        unsettled.setState(delivery, DeliveryState.BACKOFF, now.clock_ms + due_ms - now.wall_ms);
-        delivery.is_postponed = is_postponed;
-      }
-      count += 1;
-    }
-    return count;
+  /** Tells this replica's callers that wait for the outcome of a message. */
+  #announceRemoval(id: number): void {
+    for (const { onSettled } of this.shared?.groups ?? []) onSettled?.(id);
   }
 
-  /** Whether a reschedule could be meant for more than one group. Its caller may take a dead letter for a retry. */
-  #isShared(id: number, { level }: CommandContext): boolean {
-    if (!hasFeature(level, 'reschedule_of_last_group')) return this.groups.size > 1;
-    const holds = (group: LeaseGroup) => isUnfinished(this, group, id) || group.dead.firstWithId(id) !== undefined;
-    return [...this.groups.values()].filter(holds).length > 1;
-  }
+  // The log and snapshots.
 
-  /** Points the references of one of `tables` to a copy of their record. */
+  /** Points the references of one of `tables` to a copy of their record, so that the old log can be truncated. */
   relocate({ table, refs }: NamedTable, copy: RecordCopy): void {
     refs.relocate(copy);
     if (table !== TableId.MESSAGES) return;
@@ -519,8 +562,8 @@ export class Partition implements MessageSource {
    * Writes `queue_id i32 | PartitionConfig | last position, copied_through, sent, expired, end of the history without
    * groups, copied_after: 6 x u64 | sources u32 | sources x (name, sequence u64)`, and then the messages, the delayed
    * messages, the `dedup_id`s, from level 3 on the shared backlog, and each group. From level 3 on, the durable
-   * sources, the waiting sends and the schedules follow. High bits of `sources` announce the optional parts after them.
-   * The last of those holds the tagged sections, which have all state from feature level 8 on.
+   * sources, the waiting sends and the schedules follow. High bits of `sources` announce the optional parts after them
+   * (partition_parts.ts).
    */
   encode(writer: SectionWriter): void {
     writer.reserve(4);
@@ -528,52 +571,22 @@ export class Partition implements MessageSource {
     writer.reserve(52);
     writer.u64(this.#last_position).u64(this.copied_through).u64(this.sent).u64(this.expired);
     writer.u64(this.#groupless_history_end).u64(this.copied_after);
-    const level_5_control = this.control?.level_5_parts ?? [];
-    const ends = this.shared?.groups.some((group) => group.ends) ? this.shared.groups.map((group) => group.ends) : [];
-    const level_5_bits = (level_5_control.length > 0 ? HAS_LEVEL_5_CONTROL : 0) + (ends.length > 0 ? HAS_ENDS : 0);
-    const lane_groups = this.shared?.groups ?? [];
-    const has_level_7_state =
-      Number.isFinite(this.first_hashed_id) || lane_groups.some((group) => group.has_level_7_state);
-    const sections = encodePartitionSections(this);
-    writer.u32(
-      this.sources.size +
-        (sections.length > 0 ? HAS_SECTIONS : 0) +
-        level_5_bits +
-        (this.control === null ? 0 : HAS_CONTROL) +
-        (this.shares === null ? 0 : HAS_SHARES) +
-        (this.history_cut === null ? 0 : HAS_HISTORY_CUT) +
-        (has_level_7_state ? HAS_FILTERS_OR_HOLDS : 0),
-    );
+    const part_bits = optionalPartBits(this);
+    writer.u32(this.sources.size + part_bits);
     for (const [name, sequence] of this.sources) {
       writer.sized(Buffer.from(name)).reserve(8);
       writer.u64(sequence);
     }
     for (const part of [this.messages, this.delayed.table, this.dedup, this.shared, ...this.groups.values()])
       part?.encode(writer);
-    if (this.has_lanes)
+    if (this.has_lanes) {
       for (const part of [this.durable_sources, this.waiting_sends, this.returning]) part.encode(writer);
-    if (this.has_lanes) Schedules.encode(this.schedules, writer);
-    this.control?.encode(writer);
-    for (const part of level_5_control) part.encode(writer);
-    for (const log of ends) {
-      writer.reserve(4);
-      writer.u32(Number(log !== null));
-      log?.encode(writer);
+      Schedules.encode(this.schedules, writer);
     }
-    this.shares?.encode(writer);
-    if (this.history_cut !== null) {
-      writer.sized(Buffer.from(this.history_cut.limit)).reserve(8);
-      writer.u64(this.history_cut.ended_ms);
-    }
-    if (has_level_7_state) {
-      writer.reserve(16);
-      writer.f64(this.first_hashed_id).u64(this.unmatched);
-      for (const group of lane_groups) group.encodeLevel7(writer);
-    }
-    if (sections.length > 0) writer.sizedParts(sections);
+    encodeOptionalParts(this, part_bits, writer);
   }
 
-  /** `new_number` replaces the `queue_id` of a partition that has moved. Throws LOG_CORRUPT. */
+  /** Reads what `encode` has written. `new_number` replaces the `queue_id` of a partition that has moved. Throws LOG_CORRUPT. */
   static decode(reader: SectionReader, has_lanes: boolean, new_number?: number): Partition {
     const queue_id = reader.i32();
     const partition = new Partition(new_number ?? queue_id, decode('PartitionConfig', reader.sized()), has_lanes);
@@ -583,102 +596,17 @@ export class Partition implements MessageSource {
     partition.expired = reader.u64();
     partition.#groupless_history_end = reader.u64();
     partition.copied_after = reader.u64();
-    const sources = reader.u32();
-    for (let left = sources % HAS_SECTIONS; left > 0; left -= 1) {
+    const sources_and_bits = reader.u32();
+    for (let left = sources_and_bits % FIRST_PART_BIT; left > 0; left -= 1) {
       partition.sources.set(Buffer.from(reader.sized()).toString(), reader.u64());
     }
     const { messages, delayed, dedup, shared, groups } = partition;
     for (const part of [messages, delayed, dedup, shared, ...groups.values()]) part?.decode(reader);
-    if (has_lanes)
+    if (has_lanes) {
       for (const part of [partition.durable_sources, partition.waiting_sends, partition.returning]) part.decode(reader);
-    if (has_lanes) partition.schedules = Schedules.decode(reader);
-    if (sources >= HAS_CONTROL) partition.useControl().decode(reader);
-    if (sources & HAS_LEVEL_5_CONTROL) {
-      const { earlier, purged_delays, returning_steps } = partition.useControl();
-      for (const part of [earlier, purged_delays, returning_steps]) part.decode(reader);
+      partition.schedules = Schedules.decode(reader);
     }
-    for (const group of sources & HAS_ENDS ? (shared?.groups ?? []) : []) {
-      group.ends = reader.u32() === 0 ? null : new EndLog();
-      group.ends?.decode(reader);
-    }
-    if (sources & HAS_SHARES) partition.shares = LimitShares.decode(reader);
-    if (sources & HAS_HISTORY_CUT)
-      partition.history_cut = { limit: Buffer.from(reader.sized()).toString(), ended_ms: reader.u64() };
-    if (sources & HAS_FILTERS_OR_HOLDS) {
-      partition.first_hashed_id = reader.f64();
-      partition.unmatched = reader.u64();
-      for (const group of shared?.groups ?? []) group.decodeLevel7(reader);
-    }
-    if (sources & HAS_SECTIONS) decodePartitionSections(partition, reader.sized());
+    decodeOptionalParts(partition, sources_and_bits, reader);
     return partition;
-  }
-
-  /** The groups that have purged a message counted it as discarded at that time. */
-  #makeReadyForSome(ref: MessageRef, purgers: readonly LaneGroup[] = []): void {
-    const takers: LaneGroup[] = [];
-    for (const group of this.shared?.groups ?? []) {
-      if (purgers.includes(group)) continue;
-      if (group.accepts(ref)) takers.push(group);
-      else {
-        group.outcomes.bulk.skipped.add(ref.position);
-        // Only a message that was delayed can have a caller that already waits for its outcome.
-        if (ref.id !== ref.position) group.onSettled?.(ref.id);
-      }
-    }
-    this.shared?.append(ref, takers);
-    for (const { ledger } of takers) ledger.entered.add(ref);
-    for (const group of purgers) {
-      group.outcomes.bulk.purged.add(ref.position);
-      this.useControl().of(group).gaps.add(ref.position);
-    }
-    if (takers.length + purgers.length === 0) this.unmatched += 1;
-  }
-
-  /** Marks the whole run as skipped first, so that a message costs only the groups that take it. */
-  #makeRunReadyForSome({ refs, first, last }: MessageRun, shared: SharedBacklog): void {
-    for (const { outcomes } of shared.groups) outcomes.bulk.skipped.addRange(first, last);
-    const takers_of_kind = new Map<number | undefined, LaneGroup[]>();
-    for (const ref of refs) {
-      let takers = takers_of_kind.get(ref.kind_hash);
-      if (takers === undefined) {
-        takers = shared.groups.filter((group) => group.accepts(ref));
-        takers_of_kind.set(ref.kind_hash, takers);
-      }
-      for (const { outcomes, ledger } of takers) {
-        outcomes.bulk.skipped.delete(ref.position);
-        ledger.entered.add(ref);
-      }
-      shared.append(ref, takers);
-      if (takers.length === 0) this.unmatched += 1;
-    }
-  }
-
-  /** Discards the delayed messages that pass a group's filter, and returns their number. */
-  #purgeFilteredDelays(group: LaneGroup, filter: KindFilter): number {
-    const positions = filter.findDelayed();
-    const sum = new MessageSum();
-    // The messages enter and leave the ledger at once, so their size and digest would cancel out.
-    sum.count = positions.count;
-    group.ledger.entered.merge(sum);
-    group.ledger.settleAll(sum, 'discarded');
-    group.control?.delayEnded();
-    filter.clearDelayed();
-    if (sum.count > 0) this.useControl().purged_delays.addAll(group, positions);
-    return sum.count;
-  }
-
-  #newGroup(entry: GroupEntry, settings: QueueSettings): LeaseGroup {
-    return this.shared === null
-      ? new Level2Group(this, entry, settings)
-      : new LaneGroup(this, this.shared, entry, settings);
-  }
-
-  #listLaneGroups(): void {
-    if (this.shared !== null)
-      this.shared.groups = [...this.groups.values()].filter((group) => group instanceof LaneGroup);
-  }
-
-  #announceRemoval(id: number): void {
-    for (const { onSettled } of this.shared?.groups ?? []) onSettled?.(id);
   }
 }

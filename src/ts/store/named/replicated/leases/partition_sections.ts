@@ -94,6 +94,11 @@ const SECTIONS: Readonly<Record<string, PartitionSection>> = {
   },
 };
 
+/** Whether a partition uses any section. */
+export function hasPartitionSections(partition: Partition): boolean {
+  return Object.values(SECTIONS).some((section) => section.isUsed(partition));
+}
+
 /** Encodes the sections that a partition uses. It returns no parts if there are none. */
 export function encodePartitionSections(partition: Partition): Uint8Array[] {
   const contents = new Map<string, Uint8Array[]>();

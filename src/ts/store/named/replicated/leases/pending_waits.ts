@@ -6,6 +6,7 @@ import type { CommandContext } from './command.js';
 import { type Delivery, DeliveryState } from './delivery.js';
 import type { LeaseGroup } from './lease_group.js';
 import type { Partition } from './partition.js';
+import { rescheduleMessage } from './reschedule.js';
 
 /** The `due_ms` of each pending wait of an unsettled message. */
 export function deadlinesOf(group: LeaseGroup, delivery: Delivery, wall_ms: number): number[] {
@@ -23,7 +24,7 @@ export function endWaits(partition: Partition, waits: readonly PendingWait[], no
 
 function endWait(partition: Partition, { group_id, id, due_ms }: PendingWait, now: CommandContext): boolean {
   const makeReady = (): boolean =>
-    partition.reschedule({ id, due_ms: now.wall_ms, name_hash: 0, generation: -1 }, group_id, now) > 0;
+    rescheduleMessage(partition, { id, due_ms: now.wall_ms, name_hash: 0, generation: -1 }, group_id, now) > 0;
   if (group_id === 0) return partition.delayed.table.firstWithId(id)?.time_ms === due_ms && makeReady();
   const group = partition.groups.get(group_id);
   const delivery = group?.unsettled.get(id);

@@ -38,7 +38,7 @@ export class RefChunk {
   #start = 0;
   #capacity: number;
   /** Whether a snapshot refers to the references, lanes and kinds, which must then be copied before they change. */
-  #is_shared = false;
+  #is_in_snapshot = false;
   /** The cached result of `first_instance`. */
   #first_instance: number | null = Number.POSITIVE_INFINITY;
   /** The highest instance, while `#first_instance` is not null. */
@@ -153,7 +153,7 @@ export class RefChunk {
   insert(index: number, ref: MessageRef): void {
     const { count } = this;
     if (this.#start + count === this.#capacity) this.#reallocate(2 * count);
-    else if (index < count && this.#is_shared) this.#reallocate(this.#capacity);
+    else if (index < count && this.#is_in_snapshot) this.#reallocate(this.#capacity);
     const row = this.#start + index;
     if (index < count) this.#moveRows(row, row + 1, count - index);
     writeRef(this.#refs, row * REF_BYTES, ref);
@@ -173,7 +173,7 @@ export class RefChunk {
     const ref = this.at(index);
     this.setLink(index, Link.previous, 0);
     this.setLink(index, Link.next, 0);
-    if (index > 0 && this.#is_shared) this.#reallocate(this.count);
+    if (index > 0 && this.#is_in_snapshot) this.#reallocate(this.count);
     const later = this.count - 1 - index;
     if (index > later) this.#moveRows(this.#start + index + 1, this.#start + index, later);
     else {
@@ -197,7 +197,7 @@ export class RefChunk {
 
   /** Points a reference to a copy of its record. */
   relocate(index: number, instance: number, offset: number): void {
-    if (this.#is_shared) this.#reallocate(this.count);
+    if (this.#is_in_snapshot) this.#reallocate(this.count);
     const at = (this.#start + index) * REF_BYTES;
     this.#refs.setFloat64(at + RefField.instance, instance, true);
     this.#refs.setUint32(at + RefField.offset, offset, true);
@@ -205,13 +205,13 @@ export class RefChunk {
   }
 
   setTime(index: number, time_ms: number): void {
-    if (this.#is_shared) this.#reallocate(this.count);
+    if (this.#is_in_snapshot) this.#reallocate(this.count);
     this.#refs.setFloat64((this.#start + index) * REF_BYTES + RefField.time_ms, time_ms, true);
   }
 
   /** Returns the encoded references to a caller that changes their instances and offsets at once. */
   editLocations(): DataView {
-    if (this.#is_shared) this.#reallocate(this.count);
+    if (this.#is_in_snapshot) this.#reallocate(this.count);
     this.#first_instance = null;
     return new DataView(this.#refs.buffer, this.#start * REF_BYTES, this.count * REF_BYTES);
   }
@@ -223,29 +223,30 @@ export class RefChunk {
 
   /** Whether a reference may have a key or a lane. */
   get has_keys_or_lanes(): boolean {
-    const [refs, end] = [this.#refs, (this.#start + this.count) * REF_BYTES];
+    const refs = this.#refs;
+    const end = (this.#start + this.count) * REF_BYTES;
     for (let at = this.#start * REF_BYTES + RefField.key_hash; at < end; at += REF_BYTES)
       if (refs.getFloat64(at, true) !== 0) return true;
     return this.#lanes !== null;
   }
 
   /** Returns the encoded references without copying them. Later changes to the chunk do not affect the result. */
-  shareRefs(): Uint8Array {
-    return this.#share(this.#refs, REF_BYTES);
+  refsForSnapshot(): Uint8Array {
+    return this.#forSnapshot(this.#refs, REF_BYTES);
   }
 
-  /** Like `shareRefs`, for the lanes. */
-  shareLanes(): Uint8Array {
-    return this.#share(this.#lanes, LANE_BYTES);
+  /** Like `refsForSnapshot`, for the lanes. */
+  lanesForSnapshot(): Uint8Array {
+    return this.#forSnapshot(this.#lanes, LANE_BYTES);
   }
 
-  /** Like `shareRefs`, for the kinds. */
-  shareKinds(): Uint8Array {
-    return this.#share(this.#kinds, KIND_BYTES);
+  /** Like `refsForSnapshot`, for the kinds. */
+  kindsForSnapshot(): Uint8Array {
+    return this.#forSnapshot(this.#kinds, KIND_BYTES);
   }
 
-  #share(column: DataView | null, row_bytes: number): Uint8Array {
-    this.#is_shared = true;
+  #forSnapshot(column: DataView | null, row_bytes: number): Uint8Array {
+    this.#is_in_snapshot = true;
     return column === null ? ZEROS.subarray(0, this.count * row_bytes) : this.#rows(column, row_bytes);
   }
 
@@ -308,7 +309,7 @@ export class RefChunk {
     }
     this.#start = 0;
     this.#capacity = capacity;
-    this.#is_shared = false;
+    this.#is_in_snapshot = false;
   }
 }
 

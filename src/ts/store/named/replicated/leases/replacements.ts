@@ -53,7 +53,7 @@ export function freedBy(
     sizes_in_send.set(digest, message.record.length);
     if (ref !== undefined) ready.push(ref);
     freed.count += Number(
-      ref === undefined ? bytes > 0 : partition.has_filters || slowest?.holds(ref.position) === true,
+      ref === undefined ? bytes > 0 : partition.has_filters || slowest?.hasYetToSettle(ref.position) === true,
     );
     freed.bytes += bytes;
   }
@@ -84,6 +84,6 @@ export function checkNotReplaced(partition: Partition, id: number, group_id = 0)
 /** The size of a group's backlog once these messages have left it. */
 function openBytesWithout(group: LaneGroup, refs: readonly MessageRef[]): number {
   let bytes = group.ledger.open_bytes;
-  for (const { position, length } of refs) if (group.holds(position)) bytes -= length;
+  for (const { position, length } of refs) if (group.hasYetToSettle(position)) bytes -= length;
   return bytes;
 }

@@ -16,7 +16,7 @@ import { renewalOf, renewRedriven, useRenewals } from './replays/new_keys.js';
 import { replaysStably } from './replays/replayed.js';
 import { statusesOf, statusOf } from './status.js';
 
-/** The reference of a message that still waits in a group, and that no group holds or may have acknowledged. */
+/** The reference of a message that still waits in a group, and that no group has yet to settle or may have acknowledged. */
 export function returnableRef(partition: Partition, id: number, now: Times): MessageRef | undefined {
   let waiting: MessageRef | undefined;
   for (const { status } of statusesOf(partition, id, now)) {
@@ -55,7 +55,9 @@ export function applyReturn(partition: Partition, command: ReturnCommand, now: C
 
 /** Adds a message of a send with `returned` to the backlog of the group in which it failed, and returns its id. */
 export function storeReturned(partition: Partition, send: SendCommand, index: number, now: CommandContext): number {
-  const [message, id, group_id] = [send.messages[index], send.returned?.ids[index], send.returned?.group_ids[index]];
+  const message = send.messages[index];
+  const id = send.returned?.ids[index];
+  const group_id = send.returned?.group_ids[index];
   assert(
     message !== undefined && id !== undefined && group_id !== undefined,
     'a returned message has an id and a group',

@@ -46,7 +46,7 @@ export interface MessageStatus {
   /** A `ResultNote` about the result. */
   readonly note: number;
   readonly result: RecordLocation | null;
-  /** Set if the message has been aborted, and its handler still holds the lease, is cleaning up or has failed. */
+  /** Set if the message has been aborted, and its handler still has the lease, is cleaning up or has failed. */
   readonly abort_requested?: boolean;
   /** For a replaced message: the id of the last message of its series. */
   readonly replaced_by?: number;
@@ -186,9 +186,10 @@ function unsettledStatus(
   if (delivery === undefined || delivery.state === DeliveryState.WAITING) {
     const blocked_by = blockerOf(group, ref, delivery);
     if (blocked_by !== 0) return { state: 'ready', ref, waiting_for: 'dead_letter', blocked_by };
-    const held_ms = group instanceof LaneGroup ? group.scheduler.holds.endFor(tenantOf(ref.lane)) - now.clock_ms : 0;
-    if (held_ms > 0 && !group.entry.paused)
-      return { state: 'ready', ref, waiting_for: 'hold', due_ms: now.wall_ms + held_ms };
+    const hold_left_ms =
+      group instanceof LaneGroup ? group.scheduler.holds.endFor(tenantOf(ref.lane)) - now.clock_ms : 0;
+    if (hold_left_ms > 0 && !group.entry.paused)
+      return { state: 'ready', ref, waiting_for: 'hold', due_ms: now.wall_ms + hold_left_ms };
     return { state: 'ready', ref, waiting_for: readyReason(group, ref, delivery, now) };
   }
   const due_ms = delivery.is_on_wall_clock ? delivery.due_ms : now.wall_ms + delivery.due_ms - now.clock_ms;

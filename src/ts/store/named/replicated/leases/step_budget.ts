@@ -1,5 +1,12 @@
 import { INSTANCE_LEASES_MAX, INSTANCE_STEPS_MAX, LEASES_MIN, PARTITION_STEPS_MIN } from './limits.js';
 
+/** The cost in steps of scheduling a message. */
+export const SCHEDULE_COST = 0.25;
+/** The cost in steps of finding a message by its id. */
+export const SEARCH_COST = 4;
+/** The cost in steps of comparing a message with a group's filter, or with the tenant and key of a purge. */
+export const EXAMINE_COST = 0.05;
+
 /** A work budget. One step is the cost of moving one message. Unlike a time limit, it stops all replicas alike. */
 export class StepBudget {
   left: number;

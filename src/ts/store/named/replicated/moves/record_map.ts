@@ -53,7 +53,8 @@ export class RecordMap {
     const rows = new DataView(new ArrayBuffer(records.length * ROW_BYTES));
     let instance = 0;
     for (const [index, record] of records.entries()) {
-      const [at, copy] = [index * ROW_BYTES, now.locate(record)];
+      const at = index * ROW_BYTES;
+      const copy = now.locate(record);
       rows.setFloat64(at + Field.source_instance, instances[index] ?? 0, true);
       rows.setUint32(at + Field.source_offset, offsets[index] ?? 0, true);
       rows.setUint32(at + Field.offset, copy.offset, true);
@@ -91,14 +92,17 @@ export class RecordMap {
   decode(reader: SectionReader): void {
     this.record_bytes = reader.u64();
     for (let left = reader.u32(); left > 0; left -= 1) {
-      const [instance, rows] = [reader.u64(), new DataView(new Uint8Array(reader.sized()).buffer)];
+      const instance = reader.u64();
+      const rows = new DataView(new Uint8Array(reader.sized()).buffer);
       this.#pages.push({ instance, rows });
       this.count += rows.byteLength / ROW_BYTES;
     }
   }
 
   #redirectEncoded(refs: DataView): void {
-    let [page, row, end] = [NO_PAGE, 0, 0];
+    let page = NO_PAGE;
+    let row = 0;
+    let end = 0;
     for (let at = 0, size = refs.byteLength; at < size; at += REF_BYTES) {
       const instance = refs.getFloat64(at + RefField.instance, true);
       const offset = refs.getUint32(at + RefField.offset, true);
@@ -140,12 +144,12 @@ function sourceAt(rows: DataView, at: number): LogPlace {
   };
 }
 
-/** The last index for which a condition holds, or 0 if there is none. It must hold for all lower indexes too. */
-function lastWhere(count: number, holds: (index: number) => boolean): number {
+/** The last index for which a condition is true, or 0 if there is none. It must be true for all lower indexes too. */
+function lastWhere(count: number, isTrue: (index: number) => boolean): number {
   let low = 0;
   for (let high = count - 1; low < high; ) {
     const middle = (low + high + 1) >>> 1;
-    if (holds(middle)) low = middle;
+    if (isTrue(middle)) low = middle;
     else high = middle - 1;
   }
   return low;

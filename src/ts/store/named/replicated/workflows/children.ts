@@ -107,7 +107,7 @@ export class Children {
   }
 
   /** Whether the result of a message in a group will go to a parent. */
-  sharesResult(id: number, group_id: number): boolean {
+  reportsResult(id: number, group_id: number): boolean {
     const child = this.get(id);
     return child?.group_id === group_id && child.shares_details === 1;
   }
@@ -117,8 +117,10 @@ export class Children {
     const { ids } = this.from(parent) ?? this.#addSender(parent);
     if (ids.get(number) !== 0) return;
     ids.set(number, id);
-    const [sender, shares_details] = [numberOfPartition(parent), Number(parent.shares_details)];
-    const [group_id, waits_if_dead] = [parent.child_group_id, Number(parent.waits_if_dead)];
+    const sender = numberOfPartition(parent);
+    const shares_details = Number(parent.shares_details);
+    const group_id = parent.child_group_id;
+    const waits_if_dead = Number(parent.waits_if_dead);
     this.unfinished.put({ key: id, sender, number, group_id, shares_details, waits_if_dead, abort: ChildAbort.none });
   }
 

@@ -1,4 +1,4 @@
-/** What all commands have in common with which the holder of a lease writes to its message's journal. */
+/** What all commands have in common with which the owner of a lease writes to its message's journal. */
 import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import type { StepCommand } from '../../../../protocol/messages.js';
 import { checkArgument, QueueError } from '../../../../protocol/queues/errors.js';
@@ -145,11 +145,24 @@ export class JournalWriter {
     const next_rank = this.#has_ranks ? journal.finished + 1 : 0;
     const start_rank = earlier?.start_rank ?? Math.min(content.start_rank || next_rank, next_rank);
     journal.finished += Number(is_ranked);
-    // biome-ignore format: the fields share lines.
     const entry = {
-      position: earlier?.position ?? entries.nextKey(journal), kind, name_hash, is_open, time_ms, total, acknowledged,
-      failed, rank: is_ranked ? journal.finished : 0, is_failure, is_pending: false, instance, offset, length, checksum,
-      outer_hash: content.outer_hash ?? 0, start_rank,
+      position: earlier?.position ?? entries.nextKey(journal),
+      kind,
+      name_hash,
+      is_open,
+      time_ms,
+      total,
+      acknowledged,
+      failed,
+      rank: is_ranked ? journal.finished : 0,
+      is_failure,
+      is_pending: false,
+      instance,
+      offset,
+      length,
+      checksum,
+      outer_hash: content.outer_hash ?? 0,
+      start_rank,
     };
     entries.putEntry(entry);
     journal.entries += Number(earlier === undefined);
@@ -165,7 +178,8 @@ export class JournalWriter {
 
   /** A workflow that makes progress gets all of its attempts again. */
   resetAttempts(): void {
-    [this.#delivery.attempts, this.#delivery.expiries] = [1, 0];
+    this.#delivery.attempts = 1;
+    this.#delivery.expiries = 0;
   }
 
   /** Stores the journal, and returns an answer with these entries. */

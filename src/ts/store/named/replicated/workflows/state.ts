@@ -90,7 +90,7 @@ export class Workflows {
   }
 
   /** Whether a ready message must get no lease yet, because the clean-up of a replaced child could undo its work. */
-  holdsBack(group: LeaseGroup, id: number): boolean {
+  mustAwaitCleanUp(group: LeaseGroup, id: number): boolean {
     if (this.spawned.targets.size === 0 || !hasFeature(this.level, 'replaced_children')) return false;
     finishRestart(group, id);
     return this.awaitedChildrenOf(group, id).replaced > 0;
@@ -172,7 +172,8 @@ export class Workflows {
     const partition = this.#partition;
     this.child_lifecycle.review(id);
     for (const [group_id, table] of this.journals.by_group) {
-      const [journal, group] = [table.get(id), partition.groups.get(group_id)];
+      const journal = table.get(id);
+      const group = partition.groups.get(group_id);
       if (journal !== undefined && group !== undefined) this.#followWallClock(group, id);
       if (journal === undefined || (group !== undefined && isUnfinished(partition, group, id))) continue;
       if (group !== undefined && journal.phase < Phase.ended) this.ended(group, id, 'purged');
@@ -247,21 +248,23 @@ export class Workflows {
 
   /** Fills an empty state. Throws LOG_CORRUPT. */
   decode(reader: SectionReader): void {
-    [this.step_count, this.failed_child_count] = [reader.u64(), reader.u64()];
-    [this.forwarded_ms, this.released_ms] = [reader.u64(), reader.u64()];
+    this.step_count = reader.u64();
+    this.failed_child_count = reader.u64();
+    this.forwarded_ms = reader.u64();
+    this.released_ms = reader.u64();
     for (const part of [this.journals, this.spawned, this.children, this.history]) part.decode(reader);
   }
 
   /** Counts the ended journals of a message as history if a shorter history would free them. */
   countHistory(id: number): void {
     const partition = this.#partition;
-    let is_held: boolean | undefined;
+    let is_unfinished: boolean | undefined;
     for (const group of partition.groups.values()) {
       const journal = this.journals.get(group, id);
       if (journal?.phase !== Phase.ended) continue;
-      is_held ??= [...partition.groups.values()].some((each) => isUnfinished(partition, each, id));
+      is_unfinished ??= [...partition.groups.values()].some((each) => isUnfinished(partition, each, id));
       const bytes = journal.bytes + (this.spawned.parents.get(journal.parent)?.detail_bytes ?? 0);
-      this.journals.save(group, journal, is_held || group.dead.firstWithId(id) ? 0 : bytes);
+      this.journals.save(group, journal, is_unfinished || group.dead.firstWithId(id) ? 0 : bytes);
     }
   }
 
@@ -287,7 +290,8 @@ export class Workflows {
   /** Converts a wait that has begun below feature level 5. */
   #followWallClock(group: LeaseGroup, id: number): void {
     if (group.unsettled.suspended_backoff_count === 0 || !hasFeature(this.#partition.level, 'wall_clock_waits')) return;
-    const [delivery, wait] = [group.unsettled.get(id), this.journals.waitOf(group, id)];
+    const delivery = group.unsettled.get(id);
+    const wait = this.journals.waitOf(group, id);
     if (wait !== undefined && delivery?.is_on_wall_clock === false)
       group.unsettled.suspendUntil(delivery, wait.time_ms);
   }

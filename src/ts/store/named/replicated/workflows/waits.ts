@@ -240,7 +240,8 @@ function progressOfWait(
       each.time_ms <= through_ms && (each.name_hash === 0 || (isUnread(each) && names.includes(each.name_hash))),
   );
   if (signal === undefined) return { entry, deadline_ms, end_ms: deadline_ms, counts: NO_CHILDREN, source_bytes: 0 };
-  const [end_ms, counts] = [Math.min(signal.time_ms, wall_ms), { ...NO_CHILDREN, total: 1 }];
+  const end_ms = Math.min(signal.time_ms, wall_ms);
+  const counts = { ...NO_CHILDREN, total: 1 };
   return { entry, deadline_ms, end_ms, counts, signal, source_bytes: signal.length };
 }
 
@@ -274,7 +275,8 @@ function progressOfInvokes(
   const spawns = new Map(sections.spawns.list(journal).map((each) => [each.name_hash, each]));
   return invokes.map((entry) => {
     const { acknowledged = 0, failed = 0, ended_ms = 0, first_index } = spawns.get(entry.name_hash) ?? {};
-    const [counts, deadline_ms] = [{ total: 1, acknowledged, failed }, entry.time_ms];
+    const counts = { total: 1, acknowledged, failed };
+    const deadline_ms = entry.time_ms;
     // The time may have been set back since the child ended.
     const end_ms = isJoined(counts) ? Math.min(ended_ms, wall_ms) : deadline_ms;
     return {
@@ -304,7 +306,7 @@ function keepOpen(writer: JournalWriter, command: StepCommand, wait: Progress, n
   awaited.clear(writer.journal);
   for (const [place, each] of awaited_hashes.entries())
     awaited.put({ key: awaited.keyOf(writer.journal, place), name_hash: each });
-  // `total` would claim that the signal has come.
+  // `total` would say that the signal has come.
   const { total, acknowledged, failed } = wait.signal === undefined ? wait.counts : NO_CHILDREN;
   const content = { kind, name_hash, is_open: true, time_ms: wait.deadline_ms, total, acknowledged, failed };
   const record = command.open_record.length > 0 ? command.open_record : command.record;

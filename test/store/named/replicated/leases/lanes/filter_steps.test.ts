@@ -17,7 +17,7 @@ function receive(queue: SteppedQueue, group_id: number): Leased[] {
   for (const { id } of leased.filter((each) => !retried.has(each.id))) {
     const { position = 0, key_hash } = group.unsettled.get(id)?.ref ?? {};
     const earlier = queue.partition.messages.between(0, position, key_hash);
-    ok(!earlier.some((each) => group.holds(each.position)), `message ${id} overtakes another`);
+    ok(!earlier.some((each) => group.hasYetToSettle(each.position)), `message ${id} overtakes another`);
   }
   return leased;
 }

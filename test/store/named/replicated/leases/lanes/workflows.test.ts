@@ -67,10 +67,10 @@ test('a search for a child continues where its steps ended, and starts again aft
   const queue = new Workflows({}, TWO_GROUPS);
   const ids = [1, 2, 3].map(() => queue.addChild({ child_group_id: 2 }));
   const search = { from: 1, steps: new StepBudget(0.25) };
-  queue.laneGroup().nextChild(search);
+  queue.laneGroup().selection.nextChild(search);
   t.is(search.from, ids[1] ?? 0);
   search.steps.left = 1;
-  queue.laneGroup().nextChild(search);
+  queue.laneGroup().selection.nextChild(search);
   t.is(search.from, 1);
 });
 

@@ -87,7 +87,8 @@ export class GroupControl {
     const group = this.#group;
     // A redrive may have yet to take back an earlier abort, and would then take this one with it.
     finishRestart(group, id);
-    const [delivery, earlier] = [group.unsettled.get(id), this.aborts.get(id)];
+    const delivery = group.unsettled.get(id);
+    const earlier = this.aborts.get(id);
     if (earlier !== undefined) {
       if (is_forced) this.aborts.put({ ...earlier, is_forced: 1 });
       return false;
@@ -209,8 +210,8 @@ export class GroupControl {
     let withdrawn: MessageRef | undefined;
     for (const ref of this.#partition.messages.withId(id)) {
       this.#skip(ref);
-      if (!group.holds(ref.position)) continue;
-      group.withdrawFrom(ref);
+      if (!group.hasYetToSettle(ref.position)) continue;
+      group.discardWithoutOutcome(ref);
       withdrawn = ref;
     }
     if (is_lost && withdrawn !== undefined) this.#endAsLostLetter(withdrawn);
@@ -229,13 +230,14 @@ export class GroupControl {
     group.leases.end(lease, SettleAction.ACK);
     group.ledger.outcomes.discarded -= 1;
     group.ledger.outcomes.acknowledged += 1;
-    const [row, ref] = [this.aborts.get(id), this.#partition.messages.withId(id).at(-1)];
+    const row = this.aborts.get(id);
+    const ref = this.#partition.messages.withId(id).at(-1);
     if (row === undefined || ref === undefined || group.unsettled.get(id) !== undefined) return;
     const attempts = Math.max(1, row.attempts);
     group.outcomes.acknowledge({ ...ref, attempts }, result, group.isRedriven(ref.position));
     this.dropAbort(id);
     this.finished(id);
-    group.recordEnd(ref);
+    group.endings.recordTime(ref);
   }
 
   /** Forgets the abort of a message that has been acknowledged, or whose handler has gone on after it. */

@@ -126,8 +126,10 @@ export class JobControl {
   runningReplacementOf(id: number): number {
     let last = 0;
     let next = this.unique.successorOf(id);
-    for (let left = FOLLOWED_MAX; next !== 0 && left > 0; left -= 1)
-      [last, next] = [next, this.unique.successorOf(next)];
+    for (let left = FOLLOWED_MAX; next !== 0 && left > 0; left -= 1) {
+      last = next;
+      next = this.unique.successorOf(next);
+    }
     return last !== 0 && this.#partition.willRun(last) ? last : 0;
   }
 
@@ -160,10 +162,12 @@ export class JobControl {
   /** Aborts an unsettled message in one group, or else in all. Returns false if it was aborted there already. */
   abort(id: number, group: LaneGroup | undefined, reason: RecordLocation | null, is_forced = false): boolean {
     const { delayed, messages, wall_ms } = this.#partition;
-    const [not_due, copies] = [delayed.table.firstWithId(id), messages.withId(id)];
+    const not_due = delayed.table.firstWithId(id);
+    const copies = messages.withId(id);
     const isAborted = ({ control }: LaneGroup): boolean => control?.isAborted(id) === true;
-    const holds = (each: LaneGroup): boolean => copies.some(({ position }) => each.holds(position));
-    const isOpen = (each: LaneGroup): boolean => (not_due ? !each.hasPurgedDelayed(not_due.position) : holds(each));
+    const hasOpenCopy = (each: LaneGroup): boolean => copies.some(({ position }) => each.hasYetToSettle(position));
+    const isOpen = (each: LaneGroup): boolean =>
+      not_due ? !each.hasPurgedDelayed(not_due.position) : hasOpenCopy(each);
     let is_new = this.#groups.length === 0;
     for (const each of (group ? [group] : this.#groups).filter(isOpen))
       if (this.of(each).abort(id, reason, is_forced)) is_new = true;
@@ -201,7 +205,7 @@ export class JobControl {
     assert(ref !== undefined, 'the partition has an unsettled message');
     this.replaced.add(ref.position);
     this.replaced_count += 1;
-    for (const group of this.#groups) if (group.holds(ref.position)) group.withdrawFrom(ref);
+    for (const group of this.#groups) if (group.hasYetToSettle(ref.position)) group.discardWithoutOutcome(ref);
     if (not_due === undefined) return;
     partition.shared?.append(ref, []);
     partition.discardDelayed(not_due, true);
@@ -282,7 +286,8 @@ export class JobControl {
 
   /** Fills an empty state. Throws LOG_CORRUPT. */
   decode(reader: SectionReader): void {
-    [this.replaced_count, this.#unswept_from] = [reader.u64(), reader.f64()];
+    this.replaced_count = reader.u64();
+    this.#unswept_from = reader.f64();
     for (const part of [this.unique, this.replaced, this.aborted, this.#retries]) part.decode(reader);
     for (const group of this.#groups) if (reader.u32() !== 0) this.of(group).decode(reader);
     if (reader.u32() !== 0) this.useWorkflows().decode(reader);

@@ -5,12 +5,12 @@ import { PositionSet } from '../collections/position_set.js';
 import { DeliveryState } from '../delivery.js';
 import type { MessageRef } from '../message_ref.js';
 import type { Partition } from '../partition.js';
-import type { StepBudget } from '../step_budget.js';
+import { purgeOneDelayed, purgesDelayed } from '../purge.js';
+import { EXAMINE_COST, type StepBudget } from '../step_budget.js';
 import { tenantOf } from './lane.js';
 import type { LaneGroup } from './lane_group.js';
 
-/** The cost in steps of examining a message. */
-const EXAMINE_COST = 0.05;
+const NONE = Number.POSITIVE_INFINITY;
 
 /** The progress of a purge. */
 export interface Purged {
@@ -51,33 +51,34 @@ function purgeMatching(
 ): Purged {
   const { tenant_hash, key_hash, from, before } = command;
   const { delayed } = partition;
-  group.catchUp(steps);
+  group.replay.catchUp(steps);
   if (group.is_behind) return { count: 0, next: Math.max(from, 1) };
   const open = new PositionSet().addAll(group.waiting).addAll(group.taken).addAll(group.unsettled.placeholders);
   // The items of a pub have no delays, and their ids are cursors.
-  const covers_delayed = partition.purges_delayed && partition.queue.pub_id === 0;
+  const covers_delayed = purgesDelayed(partition) && partition.queue.pub_id === 0;
   const nextDelayed = (position: number): MessageRef | undefined =>
     covers_delayed ? delayed.table.firstFrom(position) : undefined;
   const isCovered = (ref: MessageRef): boolean =>
     ref.position < before ? !group.isQueuedBehind(ref) : ref.id < before && !group.isRedriven(ref.position);
   const ready = group.refsIn(open, from);
-  let [held, later]: (MessageRef | undefined)[] = [ready.next().value, nextDelayed(from)];
+  let next_ready: MessageRef | undefined = ready.next().value;
+  let next_delayed = nextDelayed(from);
   for (let count = 0; ; ) {
-    const ref = later !== undefined && (held === undefined || later.position < held.position) ? later : held;
+    const ref = (next_delayed?.position ?? NONE) < (next_ready?.position ?? NONE) ? next_delayed : next_ready;
     if (ref === undefined || (ref.position >= before && !covers_delayed)) return { count, next: 0 };
     const is_selected = tenantOf(ref.lane) === tenant_hash && (key_hash === 0 || ref.key_hash === key_hash);
-    const matches = is_selected && isCovered(ref) && (ref === held || group.getsDelayed(ref));
+    const matches = is_selected && isCovered(ref) && (ref === next_ready || group.getsDelayed(ref));
     if (!steps.take(matches ? 1 : EXAMINE_COST)) return { count, next: ref.position };
     // A placeholder's message stays as a dead letter.
-    const is_discarded = matches && (ref !== held || group.holds(ref.position));
+    const is_discarded = matches && (ref !== next_ready || group.hasYetToSettle(ref.position));
     if (is_discarded) count += 1;
-    if (ref === held) {
-      if (is_discarded) discardHeld(partition, group, ref);
+    if (ref === next_ready) {
+      if (is_discarded) discardReady(partition, group, ref);
       if (matches) unblockPurgedKey(group, ref.key_hash, before);
-      held = ready.next().value;
+      next_ready = ready.next().value;
     } else {
-      if (matches) partition.purgeDelayed(group, ref);
-      later = nextDelayed(ref.position + 1);
+      if (matches) purgeOneDelayed(partition, group, ref);
+      next_delayed = nextDelayed(ref.position + 1);
     }
   }
 }
@@ -88,7 +89,7 @@ function unblockPurgedKey(group: LaneGroup, key_hash: number, before: number): v
   for (let last = unsettled.lastOf(key_hash); last !== null; last = unsettled.lastOf(key_hash)) {
     const has_more = (unsettled.successorOf(key_hash) || before) < before;
     if (last.state !== DeliveryState.PLACEHOLDER || last.position >= before || has_more) return;
-    group.unblockKey(last);
+    group.redrives.unblockKey(last);
   }
 }
 
@@ -96,7 +97,7 @@ function unblockPurgedKey(group: LaneGroup, key_hash: number, before: number): v
  * Discards a message. A formerly delayed one may follow newer ones of its key. It is then marked as a gap, or below
  * level 5 leaves the history if the queue has no other group.
  */
-function discardHeld(partition: Partition, group: LaneGroup, ref: MessageRef): void {
+function discardReady(partition: Partition, group: LaneGroup, ref: MessageRef): void {
   const leaves_gap = group.isQueuedBehind(ref);
   group.discard(ref, 'discarded');
   if (!leaves_gap) return;

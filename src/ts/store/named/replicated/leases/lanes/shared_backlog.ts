@@ -1,12 +1,15 @@
 /**
- * This folder holds the backlog of feature level 3. A waiting message stays in the partition's table, however long its
- * key, its tenant or a retry holds it up, and costs each group a bit. This file has the part that all groups share.
+ * This folder contains the backlog of feature level 3. A waiting message stays in the partition's table, however long its
+ * key, its tenant or a retry delays it, and costs each group a bit. This file has the part that all groups have in
+ * common, and lane_group.ts introduces the parts of one group.
  */
+import { hasFeature } from '../../../../../common/queue_api/feature_levels.js';
 import { assert } from '../../../../../errors.js';
 import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
 import { ENTRY_BYTES } from '../collections/number_map.js';
 import { PositionSet } from '../collections/position_set.js';
 import type { JobControl } from '../control/job_control.js';
+import type { LeaseGroup } from '../lease_group.js';
 import { type MessageRef, type MessageRun, MessageSum } from '../message_ref.js';
 import type { MessageTable } from '../message_table.js';
 import type { StepBudget } from '../step_budget.js';
@@ -18,14 +21,14 @@ import { LaneLists } from './lane_lists.js';
 /** The cost in steps of releasing a purged message. */
 const RELEASE_COST = 0.25;
 
-/** The indexes of a partition's table, and the division of that table into held messages and history. */
+/** The indexes of a partition's table, and the division of that table into needed messages and history. */
 export class SharedBacklog {
   groups: readonly LaneGroup[] = [];
   readonly chains: KeyChains;
   readonly lanes: LaneLists;
   /** The messages that a group needs, or that are in `#dropped`. The other messages are the history. */
-  readonly held = new PositionSet();
-  readonly held_sum = new MessageSum();
+  readonly needed = new PositionSet();
+  readonly needed_sum = new MessageSum();
   /** The references that a redrive has added for one group. */
   readonly redriven = new PositionSet();
   readonly first_copies: FirstCopies;
@@ -45,7 +48,7 @@ export class SharedBacklog {
 
   /** The size with which the sets count against `STATE_BYTES_MAX`. */
   get state_bytes(): number {
-    return this.held.bytes + this.redriven.bytes + this.#dropped.bytes;
+    return this.needed.bytes + this.redriven.bytes + this.#dropped.bytes;
   }
 
   /** The estimated memory of the indexes, which no snapshot has. */
@@ -58,7 +61,9 @@ export class SharedBacklog {
   /** Whether `catchUp` has work. */
   get is_behind(): boolean {
     if (this.#dropped.count > 0) return true;
-    return this.groups.some((group) => group.is_behind || group.has_keys_to_unblock || group.ends?.unrecorded.count);
+    return this.groups.some(
+      (group) => group.is_behind || group.redrives.has_keys_to_unblock || group.ends?.unrecorded.count,
+    );
   }
 
   /** Appends a message to the table and to the backlogs of some groups. */
@@ -69,7 +74,7 @@ export class SharedBacklog {
     this.#messages.append(ref.time_ms >= newest_ms ? ref : { ...ref, time_ms: newest_ms });
     if (lane !== 0) this.lanes.added(lane, position);
     if (groups.length === 0) return;
-    this.holdOne(ref);
+    this.markOneNeeded(ref);
     if (key_hash !== 0 && groups.some(usesSharedChains)) this.chains.link(position, key_hash);
     for (const group of groups) group.enter(ref);
   }
@@ -78,41 +83,41 @@ export class SharedBacklog {
   appendRun(run: MessageRun): void {
     this.#messages.appendRun(run);
     if (this.groups.length === 0) return;
-    this.held.addRange(run.first, run.last);
-    this.held_sum.merge(run.sum);
+    this.needed.addRange(run.first, run.last);
+    this.needed_sum.merge(run.sum);
     for (const { position, key_hash } of run.keyed) this.chains.link(position, key_hash);
     for (const group of this.groups) group.enterRun(run);
   }
 
   /** Notes that a group needs some messages of the table. */
-  hold(positions: PositionSet): void {
-    const added = new PositionSet().addAll(positions).deleteAll(this.held);
-    this.held_sum.merge(this.sumOfAdded(added, this.held.addAll(added), this.held_sum));
+  markNeeded(positions: PositionSet): void {
+    const added = new PositionSet().addAll(positions).deleteAll(this.needed);
+    this.needed_sum.merge(this.sumOfAdded(added, this.needed.addAll(added), this.needed_sum));
   }
 
-  /** Like `hold`, for one message. */
-  holdOne(ref: MessageRef): void {
-    if (this.held.add(ref.position)) this.held_sum.add(ref);
+  /** Like `markNeeded`, for one message. */
+  markOneNeeded(ref: MessageRef): void {
+    if (this.needed.add(ref.position)) this.needed_sum.add(ref);
   }
 
   /** Notes that a group has finished with a message, which becomes history unless another group needs it. */
   release(ref: MessageRef): void {
     const { position, key_hash } = ref;
     for (const group of this.groups) if (group.needs(position)) return;
-    if (!this.held.delete(position)) return;
-    this.held_sum.add(ref, -1);
+    if (!this.needed.delete(position)) return;
+    this.needed_sum.add(ref, -1);
     if (this.#dropped.count > 0) this.#dropped.delete(position);
     if (key_hash !== 0) this.chains.unlink(position, key_hash);
   }
 
-  /** Like `release`, for messages that the group `by` has held until now. */
-  releaseRun({ refs, keyed, first, last, sum }: MessageRun, by: LaneGroup): void {
+  /** Like `release`, for messages that the group `by` has needed until now. */
+  releaseRun({ refs, keyed, first, last, sum }: MessageRun, by: LeaseGroup): void {
     if (this.#dropped.count > 0 || this.groups.some((group) => group !== by && group.needsAny(first, last))) {
       for (const ref of refs) this.release(ref);
       return;
     }
-    this.held.deleteRange(first, last);
-    this.held_sum.merge(sum, -1);
+    this.needed.deleteRange(first, last);
+    this.needed_sum.merge(sum, -1);
     for (const { position, key_hash } of keyed) this.chains.unlink(position, key_hash);
   }
 
@@ -123,10 +128,10 @@ export class SharedBacklog {
 
   /** Continues the work that a purge, a replay, a change of the groups or an upgrade has left. */
   catchUp(steps: StepBudget): void {
-    for (const group of this.groups) group.catchUp(steps);
+    for (const group of this.groups) group.replay.catchUp(steps);
     if (!this.groups.some((group) => group.is_behind)) this.chains.dropHints();
-    for (const group of this.groups) group.recordPurged(steps);
-    for (const group of this.groups) group.unblockKeys(steps);
+    for (const group of this.groups) group.endings.catchUp(steps);
+    for (const group of this.groups) group.redrives.unblockKeys(steps);
     while (this.#dropped.count > 0 && steps.take(RELEASE_COST)) {
       const position = this.#dropped.first;
       this.#dropped.delete(position);
@@ -143,16 +148,31 @@ export class SharedBacklog {
     this.first_copies.removed(ref, is_redriven);
     if (lane !== 0) this.lanes.removed(lane, position);
     let bytes = 0;
-    for (const group of this.groups) bytes += group.forget(ref, is_redriven);
+    for (const group of this.groups) bytes += group.endings.forget(ref, is_redriven);
     this.control?.removed(ref, is_redriven || this.first_copies.hasCopy(ref.id));
     return bytes;
   }
 
-  /** The reference of a held message. */
+  /** The reference at a position, which must be in the table. */
   at(position: number): MessageRef {
     const ref = this.#messages.get(position);
-    assert(ref !== undefined, 'a held message is in the table');
+    assert(ref !== undefined, 'a needed message is in the table');
     return ref;
+  }
+
+  /**
+   * The redriven copies that no replay delivers, because it delivers their originals. From feature level 4 on, the first
+   * copy takes the place of an original that has left the table. The caller must not change the set.
+   */
+  duplicates(level: number): PositionSet {
+    if (!hasFeature(level, 'replay_of_redriven')) return this.redriven;
+    return new PositionSet().addAll(this.redriven).deleteAll(this.first_copies.positions);
+  }
+
+  /** Whether `duplicates` has a position. */
+  isDuplicate(position: number, level: number): boolean {
+    if (!this.redriven.has(position)) return false;
+    return !hasFeature(level, 'replay_of_redriven') || !this.first_copies.positions.has(position);
   }
 
   /**
@@ -164,18 +184,18 @@ export class SharedBacklog {
     return this.#messages.count - set.count < added.count ? sumOf(set).merge(before, -1) : sumOf(added);
   }
 
-  /** Writes the sum of the held messages and the three sets. */
+  /** Writes the sum of the needed messages and the three sets. */
   encode(writer: SectionWriter): void {
-    for (const part of [this.held_sum, this.held, this.redriven, this.#dropped]) part.encode(writer);
+    for (const part of [this.needed_sum, this.needed, this.redriven, this.#dropped]) part.encode(writer);
   }
 
   /** Fills a new backlog, and builds the indexes of the decoded table. Throws LOG_CORRUPT. */
   decode(reader: SectionReader): void {
-    for (const part of [this.held_sum, this.held, this.redriven, this.#dropped]) part.decode(reader);
+    for (const part of [this.needed_sum, this.needed, this.redriven, this.#dropped]) part.decode(reader);
     this.first_copies.build();
     this.#messages.scan((position, key_hash, lane) => {
       if (lane !== 0) this.lanes.added(lane, position);
-      if (key_hash !== 0 && this.held.has(position)) this.chains.link(position, key_hash);
+      if (key_hash !== 0 && this.needed.has(position)) this.chains.link(position, key_hash);
     });
   }
 }

@@ -60,8 +60,8 @@ export class Level2Group extends LeaseGroup {
     return found.sort((one, other) => one.position - other.position);
   }
 
-  backlogWith(id: number, shared: readonly MessageRef[]): MessageRef[] {
-    return [...shared.filter(({ position }) => position >= this.next_position), ...this.redriven.withId(id)];
+  backlogWith(id: number, copies: readonly MessageRef[]): MessageRef[] {
+    return [...copies.filter(({ position }) => position >= this.next_position), ...this.redriven.withId(id)];
   }
 
   start(at_latest: boolean, end_position: number): void {
@@ -215,7 +215,8 @@ function encodeUnsettled(unsettled: Unsettled, writer: SectionWriter): void {
 function decodeUnsettled(unsettled: Unsettled, reader: SectionReader): void {
   const view = viewOf(reader.bytes(reader.u32() * REF_BYTES));
   for (let at = 0; at < view.byteLength; at += REF_BYTES) {
-    const [state, expiries] = [reader.u32(), reader.u32()];
+    const state = reader.u32();
+    const expiries = reader.u32();
     const delivery = unsettled.add(readRef(view, at, 0), (state & ~REPEATED) as DeliveryState, reader.u64());
     delivery.expiries = expiries;
     delivery.lease = reader.u64();

@@ -25,10 +25,10 @@ export function upgradeGroups(pairs: readonly GroupPair[], messages: MessageTabl
     const { dead, reasons, leases, ledger } = old;
     Object.assign(next, { dead, reasons, leases, ledger });
     copyUnsettled(old, next, shared);
-    shared.hold(next.taken);
+    shared.markNeeded(next.taken);
     const waiting = messages.positionsFrom(old.next_position).deleteAll(shared.redriven);
     for (const { position } of old.redriven.from(0)) waiting.add(position);
-    next.enterAll(waiting);
+    next.replay.enterAll(waiting);
     const settled = messages.positionsFrom(0);
     next.outcomes.bulk.unknown.addAll(settled.deleteAll(waiting).deleteAll(next.taken).deleteAll(shared.redriven));
   }

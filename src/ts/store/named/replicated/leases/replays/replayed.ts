@@ -8,11 +8,8 @@ import { finishRestart } from '../../workflows/restarts.js';
 import type { LaneGroup } from '../lanes/lane_group.js';
 import type { LeaseGroup, MessageSource } from '../lease_group.js';
 import type { MessageRef } from '../message_ref.js';
-import type { StepBudget } from '../step_budget.js';
+import { SEARCH_COST, type StepBudget } from '../step_budget.js';
 import { renewalOf } from './new_keys.js';
-
-/** The cost in steps of searching a table for an id. */
-const SEARCH_COST = 4;
 
 /** Whether replays treat a message as one with stable keys. `new_keys` also gives those to one from before the setting. */
 export function replaysStably(source: MessageSource, group: LeaseGroup, id: number): boolean {
