@@ -6,6 +6,9 @@ import { pathOf, type ResultJson } from '../sdk/formats/wire.js';
 import type { Session } from '../sdk/session/session.js';
 import { toAscii } from './database.js';
 
+/** With these codes the cluster refuses all rows of a queue, until an operator creates the queue or grants a right. */
+export const QUEUE_REFUSALS: readonly string[] = ['queue_not_found', 'forbidden', 'defined_in_files'];
+
 /** Messages with consecutive numbers of the source `id`. `previous` is the last number of the batch before. */
 export interface NumberedBatch {
   readonly id: string;

@@ -92,7 +92,7 @@ export async function selectRows<Row>(database: Queryable, select: string, value
  * would otherwise keep the statement's locks. `database` must run its queries with `queryAlone`.
  */
 export async function commitAndRead<Row>(database: Queryable, statement: string, values: unknown[]): Promise<Row[]> {
-  // A setting carries the rows over the commit. `convert_to` rolls back if the connection's encoding cannot hold them.
+  // A setting carries the rows over the commit. `convert_to` rolls back if the connection's encoding cannot express them.
   const text = `begin; with found as (${statement})
     select length(convert_to(set_config('phxqueue.reply', coalesce(json_agg(found), '[]')::text, false), pg_client_encoding()))
     from found; commit; select current_setting('phxqueue.reply') as json, set_config('phxqueue.reply', '', false)`;

@@ -5,10 +5,9 @@ import { isFull, PhxQueueError } from '../../sdk/base/errors.js';
 import { pause } from '../../sdk/base/waiting.js';
 import { pathOf } from '../../sdk/formats/wire.js';
 import type { Session } from '../../sdk/session/session.js';
-import { isAboutRows, type NumberedBatch, postBatch, toRowText } from '../batch.js';
+import { isAboutRows, type NumberedBatch, postBatch, QUEUE_REFUSALS, toRowText } from '../batch.js';
 import { ignoreError } from '../connections.js';
 import { commitAndRead, type Queryable, runQuery, selectRows, toAscii } from '../database.js';
-import { QUEUE_REFUSALS } from '../relay/queue_relay.js';
 import { CHUNK_ROWS_MAX } from '../schema/relay_functions.js';
 import {
   CHANGE_SOURCE,

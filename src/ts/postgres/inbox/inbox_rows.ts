@@ -14,7 +14,7 @@ export function claimKeyOf<Body>(message: Message<Body>): { inbox_id: string; st
   const name = execution?.actions.current?.call.name;
   if (name === undefined) return { inbox_id, step: null };
   const version = execution?.journal.versionOf(name);
-  // JSON escapes any line feed in the name, and the character NUL, which PostgreSQL's text cannot hold.
+  // JSON escapes any line feed in the name, and the character NUL, which PostgreSQL's text cannot contain.
   const step = JSON.stringify(name).slice(1, -1) + (version ? `\n${version}` : '');
   return { inbox_id: withoutContinuations(inbox_id), step };
 }

@@ -66,10 +66,10 @@ export class HandlerQueries {
     };
     // A handler that released the connection would pass its open transaction to the pool's next user.
     const own = { query, release: ignoreError };
-    const holderOf = (name: string | symbol): object => (Object.hasOwn(own, name) ? own : target.client);
+    const ownerOf = (name: string | symbol): object => (Object.hasOwn(own, name) ? own : target.client);
     this.tx = new Proxy(target.client, {
-      get: (_, name) => Reflect.get(holderOf(name), name),
-      set: (_, name, value) => Reflect.set(holderOf(name), name, value),
+      get: (_, name) => Reflect.get(ownerOf(name), name),
+      set: (_, name, value) => Reflect.set(ownerOf(name), name, value),
     });
   }
 

@@ -20,7 +20,7 @@ import { OPEN_GUARD } from './nested_transactions.js';
 /** The limit for the inbox's own statements. It is long, because a claim waits for another delivery's handler. */
 const STATEMENT_MS_MAX = 120_000;
 
-/** Holds a connection of the pool until `release` or `close`. */
+/** Keeps a connection of the pool until `release` or `close`. */
 export class InboxConnection implements QueryTarget {
   readonly client: PoolClient;
   standard_strings = true;

@@ -6,8 +6,8 @@ import { type OutboxStatus, status } from './status.js';
 
 /** A scrape waits this long for the database. It may first wait for another scrape, and Prometheus gives up after 10 s. */
 const READ_MS_MAX = 4_000;
-/** The gauges of one scrape may be collected one after the other, so they share a reading for this long after its end. */
-const SHARE_MS = 1_000;
+/** The gauges of one scrape may be collected one after the other, so they reuse a reading for this long after its end. */
+const REUSE_MS = 1_000;
 
 /** One query of the status. Its rows are undefined if the database has not answered. */
 interface Reading {
@@ -28,7 +28,7 @@ export function outboxMetrics(registry: Registry, pool: Queryable): void {
   const registers = [registry];
   let latest: Reading | undefined;
   const read = (gauge: object): Reading['rows'] => {
-    const is_over = latest?.ended_ms !== undefined && (latest.gauges.has(gauge) || now() > latest.ended_ms + SHARE_MS);
+    const is_over = latest?.ended_ms !== undefined && (latest.gauges.has(gauge) || now() > latest.ended_ms + REUSE_MS);
     if (latest === undefined || is_over) latest = startReading(pool);
     latest.gauges.add(gauge);
     return latest.rows;

@@ -11,13 +11,11 @@ import {
   type NumberedControls,
   postBatch,
   postControls,
+  QUEUE_REFUSALS,
 } from '../batch.js';
 import { commitAndRead, isEncodingError, mayInsert, type Queryable, selectRows, toAscii } from '../database.js';
 import { deleteOldIds, pairIds, recordIds } from '../outbox/message_ids.js';
 import { CHUNK_ROWS_MAX } from '../schema/relay_functions.js';
-
-/** With these codes the cluster refuses all rows of a queue, until an operator creates the queue or grants a right. */
-export const QUEUE_REFUSALS: readonly string[] = ['queue_not_found', 'forbidden', 'defined_in_files'];
 
 /** Whether an error makes the rows of a queue wait until an operator changes the cluster, whichever relay is active. */
 export function needsOperator(error: unknown): boolean {
@@ -26,7 +24,7 @@ export function needsOperator(error: unknown): boolean {
 
 /** What the relays of all queues share. */
 export interface RelayContext {
-  /** The id under which this relay holds the lease. */
+  /** The id under which this relay takes the lease. */
   readonly id: string;
   readonly database: Queryable;
   readonly session: Session;
@@ -187,7 +185,7 @@ export class QueueRelay {
     // Locking the lease is a write, which an idle queue should not cause.
     const select = 'select id from phxqueue.failed where queue = $1 and code = any($2) limit 1';
     if ((await selectRows(this.#context.database, select, [this.name, QUEUE_REFUSALS])).length === 0) return;
-    while ((await this.#callAsHolder('retry', this.name, QUEUE_REFUSALS, CHUNK_ROWS_MAX)) === CHUNK_ROWS_MAX);
+    while ((await this.#callWithLease('retry', this.name, QUEUE_REFUSALS, CHUNK_ROWS_MAX)) === CHUNK_ROWS_MAX);
   }
 
   async #rewind({ number, sent_through }: Source, stored_through: number): Promise<void> {
@@ -222,7 +220,7 @@ export class QueueRelay {
       // Halving finds the row at fault, or the part for which the queue has room.
       this.#rows_max = Math.ceil(count / 2);
     } else if (isAboutRows(error)) {
-      await this.#callAsHolder('fail_row', source, first, error.code, toAscii(error.message));
+      await this.#callWithLease('fail_row', source, first, error.code, toAscii(error.message));
       this.#context.report(error, this.name, 'outbox row is set aside');
     } else {
       throw error;
@@ -264,7 +262,7 @@ export class QueueRelay {
 
   async #setQueueAside(error: PhxQueueError): Promise<boolean> {
     this.is_forbidden = error.code === 'forbidden';
-    const count = await this.#callAsHolder<number>('fail_queue', this.name, error.code, error.message);
+    const count = await this.#callWithLease<number>('fail_queue', this.name, error.code, error.message);
     if (count > 0) this.#context.report(error, this.name, 'outbox rows are set aside until their queue accepts them');
     if (error.code !== 'queue_not_found') return count > 0;
     this.last_missing_check = this.begun_checks;
@@ -274,7 +272,7 @@ export class QueueRelay {
 
   /** Resolves to whether it has found a row that makes PostgreSQL fail to return its batch. */
   async #setUnreadableAside(): Promise<boolean> {
-    const problem = await this.#callAsHolder<string | null>('fail_unreadable', this.name);
+    const problem = await this.#callWithLease<string | null>('fail_unreadable', this.name);
     if (problem === null) return false;
     this.#context.report(new PhxQueueError('invalid_body', problem), this.name, 'outbox row is set aside');
     return true;
@@ -312,10 +310,10 @@ export class QueueRelay {
   }
 
   /** Like `#call`, but locks the lease first, so that no successor sends while the function moves rows. */
-  async #callAsHolder<Result = unknown>(name: string, ...values: unknown[]): Promise<Result> {
+  async #callWithLease<Result = unknown>(name: string, ...values: unknown[]): Promise<Result> {
     const { database, id } = this.#context;
     const lease = `select from phxqueue.relay where holder = $${values.length + 1} for update`;
-    const select = `${selectCall(name, values)} from (${lease}) held`;
+    const select = `${selectCall(name, values)} from (${lease}) lease`;
     const [row] = await commitAndRead<{ result: Result }>(database, select, [...values, id]);
     if (row === undefined) throw new LeaseLost();
     return row.result;

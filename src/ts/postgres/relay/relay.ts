@@ -1,4 +1,4 @@
-/** The relay: holds the lease of the active relay, finds the queues that have rows, and schedules their steps. */
+/** The relay: takes and renews the lease of the active relay, finds the queues that have rows, and schedules their steps. */
 
 import type { Pool } from 'pg';
 import { describeError, describeValue } from '../../common/text/describe.js';
@@ -10,13 +10,14 @@ import { CLOSE_GRACE_MS, checkRange } from '../../sdk/base/limits.js';
 import { OptionReader } from '../../sdk/base/options.js';
 import { pause } from '../../sdk/base/waiting.js';
 import { Client } from '../../sdk/client.js';
+import { QUEUE_REFUSALS } from '../batch.js';
 import { ignoreError } from '../connections.js';
 import { checkPool, KEEP_MS_MAX, selectRows } from '../database.js';
 import { attach } from '../outbox/message_ids.js';
 import { RELAY_LEASE_MS, SCHEMA_VERSION } from '../schema/relay_functions.js';
 import { isQueueName } from '../schema/schema.js';
 import { LeftFollowUps } from './left_follow_ups.js';
-import { needsOperator, QUEUE_REFUSALS, QueueRelay, type RelayContext } from './queue_relay.js';
+import { needsOperator, QueueRelay, type RelayContext } from './queue_relay.js';
 import { RelayConnection } from './relay_connection.js';
 import { type OutboxIdentity, RelayReports } from './relay_reports.js';
 
@@ -149,7 +150,7 @@ export class OutboxRelay implements Relay {
       queues: () => this.#queues,
       checkQueues: () => this.#checkQueuesNow(),
     });
-    void this.#holdLease();
+    void this.#keepLease();
     void reports.run();
   }
 
@@ -176,14 +177,16 @@ export class OutboxRelay implements Relay {
     this.#context.session.workers.delete(this);
   }
 
-  async #holdLease(): Promise<void> {
+  async #keepLease(): Promise<void> {
     const { signal } = this.#stop;
     // `pool.end` waits for the relay's connection.
     while (!signal.aborted && !this.#options.pool.ending) {
       try {
         if (this.#needs_identity) await this.#identify();
-        const [row] = await selectRows<{ is_held: boolean }>(this.#connection, this.#leaseQuery(), [this.#context.id]);
-        this.#setActive(row?.is_held === true && !signal.aborted);
+        const [row] = await selectRows<{ is_active: boolean }>(this.#connection, this.#leaseQuery(), [
+          this.#context.id,
+        ]);
+        this.#setActive(row?.is_active === true && !signal.aborted);
         if (this.active && now() >= this.#check_at_ms) await this.#checkQueues();
         // The active relay may be Django's or an older one, which sends no follow-ups.
         if (!signal.aborted) void this.#follow_ups.sweep();
@@ -216,8 +219,8 @@ export class OutboxRelay implements Relay {
 
   #leaseQuery(): string {
     // A relay that cannot send lets its lease expire, but keeps trying until another one takes it.
-    if (this.active && this.#cannotSend()) return 'select holder = $1 as is_held from phxqueue.relay';
-    return `select phxqueue.hold_lease(${this.#identity === undefined ? '$1' : `$1, ${SCHEMA_VERSION}`}) as is_held`;
+    if (this.active && this.#cannotSend()) return 'select holder = $1 as is_active from phxqueue.relay';
+    return `select phxqueue.hold_lease(${this.#identity === undefined ? '$1' : `$1, ${SCHEMA_VERSION}`}) as is_active`;
   }
 
   /** If only some queues fail, they would probably fail for any relay. */

@@ -47,7 +47,7 @@ export class RelayReports {
   #incarnation: string | undefined;
   /** Undefined once the relay has caught up with `#incarnation`. */
   #backlog: Backlog | undefined;
-  /** The queues that the cluster lacked while it was not held. They were deleted, so a backup may lack them too. */
+  /** The queues that the cluster lacked while it had no restore hold. They were deleted, so a backup may lack them too. */
   #deleted = new Set<string>();
   #reported: State | undefined;
   #report_at_ms = 0;

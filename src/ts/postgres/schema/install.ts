@@ -102,7 +102,7 @@ ${copyGrants('follow_ups', 'clusters')}
 delete from phxqueue.version;
 `;
 
-/** The new sequence stops a second installer. It holds a time that every transaction can set without a conflict. */
+/** The new sequence stops a second installer. It stores a time that every transaction can set without a conflict. */
 const MIGRATION_TO_4 = `
 begin
 create sequence phxqueue.inbox_cleaned_at;

@@ -60,7 +60,7 @@ begin
 end $$;
 `;
 
-/** The SQL that creates the function for a database in another encoding, which can hold bytes that UTF-8 cannot. */
+/** The SQL that creates the function for a database in another encoding, which can contain bytes that UTF-8 cannot. */
 export const ENCODING_FUNCTION: string = `
 create function phxqueue.is_utf8(value text) returns boolean language plpgsql stable as $$
 begin

@@ -105,9 +105,9 @@ create constraint trigger wake_relay after insert on phxqueue.outbox deferrable 
 `;
 
 /** The optional parameters of `phxqueue.send` between `key` and those of schema version 2. */
-const SHARED_OPTIONS = `headers jsonb default null, delay_ms bigint default null, deliver_at timestamptz default null,
+const COMMON_OPTIONS = `headers jsonb default null, delay_ms bigint default null, deliver_at timestamptz default null,
   dedup_id text default null, priority integer default null, tenant text default null`;
-const OPTIONS = `key text default null, ${SHARED_OPTIONS}`;
+const OPTIONS = `key text default null, ${COMMON_OPTIONS}`;
 const OPTION_NAMES = 'key, headers, delay_ms, deliver_at, dedup_id, priority, tenant';
 
 /** Each form of `phxqueue.send` passes its body on as text or as bytes. */
@@ -132,7 +132,7 @@ function sizeChecks(bytesOf: (text: string) => string): string {
 
 /**
  * The function that checks and stores a message. The last three arguments extend those of schema version 1. Its rules are
- * those of `common/queue_api/message_check.ts`, and test/fixtures/message_options.json holds both to the same outcomes.
+ * those of `common/queue_api/message_check.ts`, and test/fixtures/message_options.json checks that both give the same outcomes.
  */
 function insertFunction(name: string, parameters = '', checks = '', fields = ''): string {
   return `
@@ -234,12 +234,12 @@ export const JOB_FUNCTIONS: string = `
 create domain phxqueue.dedup_mode as text;
 ${INSERT_JOB}
 ${sendFunctions(
-  `dedup_mode phxqueue.dedup_mode, ${SHARED_OPTIONS},
+  `dedup_mode phxqueue.dedup_mode, ${COMMON_OPTIONS},
   key text default null, max_delay_ms bigint default null, retry jsonb default null`,
   'insert_job',
   `${OPTION_NAMES}, dedup_mode, max_delay_ms, retry`,
 )}
-${sendFunctions(`retry jsonb, ${SHARED_OPTIONS}, key text default null`, 'insert_job', `${OPTION_NAMES}, retry => retry`)}`;
+${sendFunctions(`retry jsonb, ${COMMON_OPTIONS}, key text default null`, 'insert_job', `${OPTION_NAMES}, retry => retry`)}`;
 
 /** The view that `outbox.status` reads. */
 export const STATUS_VIEW: string = `
