@@ -1,7 +1,6 @@
 """Claims a message in a transaction of Django."""
 
 import contextlib
-import sys
 from collections.abc import Callable
 from datetime import timedelta
 from typing import Any
@@ -13,7 +12,7 @@ from .._errors import argument_error
 from .._workflows.transactions import is_from_test
 from .._working.message import BaseMessage
 from ..postgres._claims import begin_claim
-from ..postgres._legacy.aborted import aborted_error, find_commit_error, is_aborted
+from ..postgres._legacy.atomic_blocks import watch_atomic
 from ..postgres._statements import Statement
 from ..postgres._work import NO_WORK, WorkClaim
 from ._outbox import open_cursor
@@ -29,8 +28,10 @@ def claim(
 ) -> bool:
     """Calls `work` in an `atomic` block, unless the message is claimed already. Returns whether it did.
 
-    It needs PostgreSQL with the outbox, and takes the arguments of `phxqueue.postgres.claim`. Without `work`, it only
-    records the message in the current `atomic` block.
+    It needs PostgreSQL with the outbox, and takes the arguments of `phxqueue.postgres.claim`.
+
+    Deprecated: a call without `work` only records the message in the current `atomic` block, and cannot detect every
+    loss of the writes that follow. Pass those writes as `work` instead.
     """
     settings = get_settings()
     connection = connections[settings.database]
@@ -79,73 +80,4 @@ class _Atomic:
 
 def _watch(connection: Any, claim: Statement) -> None:
     if connection.in_atomic_block and connection.commit_on_exit:
-        watch = getattr(connection.commit, "__self__", None)
-        (watch if isinstance(watch, _Watch) else _Watch(connection)).note_claim(claim)
-
-
-class _Watch:
-    """Makes an `atomic` block around a claim raise if a caught error has undone it, or its message was given back.
-
-    Django has no hook for that, so this overrides four methods of the connection until the transaction ends.
-    """
-
-    def __init__(self, connection: Any) -> None:
-        self._connection = connection
-        self._is_in_test = any(map(is_from_test, connection.atomic_blocks))
-        self._savepoints: dict[str | None, list[Statement]] = {}
-        self._outer_error: BaseException | None = None
-        self._claims: list[Statement] = []
-        # Whether the handler has asked for the next rollback.
-        self._wants_rollback = False
-        connection.commit, connection.rollback = self._commit, self._rollback
-        connection.savepoint_rollback, connection.set_rollback = self._savepoint_rollback, self._set_rollback
-
-    def note_claim(self, claim: Statement) -> None:
-        self._claims.append(claim)
-        # The outermost block has no savepoint, and those of a `TestCase` roll back on purpose.
-        blocks = zip(self._connection.atomic_blocks[1:], self._connection.savepoint_ids, strict=False)
-        for block, sid in blocks:
-            if not is_from_test(block):
-                self._savepoints.setdefault(sid, []).append(claim)
-        # The whole block may run in an `except` clause.
-        self._outer_error = sys.exc_info()[1]
-
-    def _commit(self) -> None:
-        self._stop()
-        driver = self._connection.connection
-        with self._connection.wrap_database_errors:
-            error = None if driver is None else find_commit_error(driver, self._claims)
-        if error is not None:
-            self._connection.rollback()
-            raise error
-        self._connection.commit()
-
-    def _rollback(self) -> None:
-        self._stop()
-        is_silent = not self._is_in_test and self._is_silent(self._claims)
-        self._connection.rollback()
-        if is_silent:
-            raise aborted_error()
-
-    def _savepoint_rollback(self, sid: str) -> None:
-        is_silent = sid in self._savepoints and self._is_silent(self._savepoints[sid])
-        self._wants_rollback = False
-        type(self._connection).savepoint_rollback(self._connection, sid)
-        if is_silent:
-            raise aborted_error()
-
-    def _set_rollback(self, rollback: bool) -> None:
-        type(self._connection).set_rollback(self._connection, rollback)
-        self._wants_rollback = rollback
-
-    def _is_silent(self, claims: list[Statement]) -> bool:
-        """Django also rolls back after an error in a write that has never reached the database."""
-        is_intended = self._wants_rollback or all(claim.is_given_back() for claim in claims)
-        return sys.exc_info()[1] in (None, self._outer_error) and (not is_intended or self._is_aborted())
-
-    def _is_aborted(self) -> bool:
-        return self._connection.connection is not None and is_aborted(self._connection.connection)
-
-    def _stop(self) -> None:
-        del self._connection.commit, self._connection.rollback
-        del self._connection.savepoint_rollback, self._connection.set_rollback
+        watch_atomic(connection, claim)

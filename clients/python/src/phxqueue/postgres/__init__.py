@@ -62,7 +62,10 @@ def claim(
     It raises `rolled_back` if the writes cannot commit with the claim, and `suspended` if the message is given back.
 
     `name` tells two pieces of work for one message apart. Inside a step, the claim is that step's. It is kept for
-    `keep_ms`, by default 14 days. Without `work`, the call only records the message in the transaction of `tx`.
+    `keep_ms`, by default 14 days.
+
+    Deprecated: a call without `work` only records the message in the transaction of `tx`, and cannot detect every loss
+    of the writes that follow. Pass those writes as `work` instead.
     """
     if work is NO_WORK:
         return fetch(tx, begin_claim(message, name, keep_ms)) is not None
@@ -77,7 +80,10 @@ async def aclaim(
     work: Callable[[], object] = NO_WORK,
     keep_ms: int | timedelta | None = None,
 ) -> bool:
-    """Like `claim`, for asyncio. `work` may be async."""
+    """Like `claim`, for asyncio. `work` may be async.
+
+    Deprecated: a call without `work`, as with `claim`. Pass your writes as `work` instead.
+    """
     if work is NO_WORK:
         return await afetch(tx, begin_claim(message, name, keep_ms)) is not None
     return await WorkClaim(message, name, keep_ms, work).run(to_block(tx, is_async=True))

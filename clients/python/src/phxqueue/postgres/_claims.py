@@ -5,7 +5,7 @@ import itertools
 import json
 from typing import Any
 
-from .._errors import argument_error, mistake
+from .._errors import PhxQueueError, argument_error, mistake
 from .._identity import step_inbox_id
 from .._options import read_integer
 from .._workflows.workflow import last_claimed
@@ -26,7 +26,8 @@ def begin_claim(message: BaseMessage[Any], name: str | None, keep_ms: object, *,
         raise argument_error(f"claim needs a message that a worker or receive has delivered, not {message!r}")
     if name is not None and (not isinstance(name, str) or "\0" in name or len(name.encode()) > _NAME_BYTES_MAX):
         raise argument_error(f"the name of a claim must be a text of up to {_NAME_BYTES_MAX} bytes, not {name!r}")
-    lease, marker = message._lease, f"<{next(_numbers)}>"
+    lease = message._lease
+    marker = f"<{next(_numbers)}>"
     step = _find_step(message, name)
     values: dict[str, object] = {
         "queue": message.queue,
@@ -49,6 +50,13 @@ def begin_claim(message: BaseMessage[Any], name: str | None, keep_ms: object, *,
         return claim(open_claims=lease.open_claims)
     scope = message._workflow.note_claim()
     return claim(open_claims=scope.open_claims, transactions=scope.transactions)
+
+
+def given_back_error(claim: Statement) -> PhxQueueError:
+    """The error of a claim that would make the next delivery skip unfinished work."""
+    return PhxQueueError(
+        "rolled_back", f"{claim.label} is rolled back, because the message was given back or timed out"
+    )
 
 
 def _find_step(message: BaseMessage[Any], name: str | None) -> str | None:

@@ -1,28 +1,64 @@
-"""The claim that wraps its work, for every library.
+"""The claim with `work`: runs a message's work once, in one transaction with its claim, for every library.
 
-A new claim adds a marker to a setting that lasts as long as its transaction. A rollback removes the marker, and a
-failed query makes it unreadable. If the marker is still there after the work, the writes can commit with the claim.
+In the normal case, the call opens a block, inserts the claim into the inbox's table, calls `work`, confirms that the
+transaction can still commit, closes the block, and returns True. A later delivery finds the claim, and returns False
+without calling `work`. The rest of this file keeps a claim from committing without all of its work, and a message from
+being acknowledged after its writes were lost.
+
+Terms:
+
+- The *block* is a new transaction if the caller's handle is idle, and closing it commits. If the caller has a
+  transaction open, the block is a savepoint, and the caller commits. An exception that leaves the block rolls it back.
+- A *marker* is a unique text that a new claim appends to a setting of its transaction. A rollback that removes the
+  claim also removes its marker, and a failed query makes the setting unreadable. A readable marker thus proves that the
+  claim stands.
+- A message is *given back* once its handler has called `nack`, `release` or `postpone`.
+- Work is *stopped* once its lease is lost or its time limit has passed, unless the message is acknowledged already.
+- The *outcome* of a claim is kept by its name, in the running workflow step or else in the message. An error in the
+  outcome fails that step or prevents the ack, even if the handler catches the exception. A later call of the same
+  claim that succeeds removes the error.
+
+    From         To           When
+    starting     working      The block is open, and the claim is new.
+    starting     closing      The block is open, and the inbox has the claim already.
+    working      confirming   `work` has returned.
+    confirming   closing      The checks of `_confirm` have passed.
+    closing      (returned)   The block has committed, or has released its savepoint.
+    any state    (raised)     A statement, a check or `work` has raised. The caller gets that exception.
+
+The state in which an exception occurs decides whether the outcome gets an error:
+
+    starting     Yes.
+    working      No, because a handler may catch a declined payment, and return. But if the block swallows the
+                 exception, as psycopg's does with `Rollback`, the call raises `rolled_back`, and the outcome gets that.
+    confirming   Yes.
+    closing      Yes, unless PostgreSQL has refused a write. An ORM may delay a write of the work until the commit, so
+                 that error counts as one of the work.
+
+What is no `Exception`, such as the cancellation of a task, rolls the block back and leaves the outcome as it is.
 """
 
 import contextlib
 import dataclasses
 import weakref
 from collections.abc import Callable, Coroutine
-from typing import Any, Protocol
+from typing import Any, Literal, Protocol
 
 from .._claim_outcomes import ClaimOutcome
 from .._errors import PhxQueueError, argument_error
 from .._working.message import BaseMessage
 from .._working.runners import await_call, block_on_call
-from ._claims import begin_claim
-from ._legacy.aborted import given_back_error
+from ._claims import begin_claim, given_back_error
 from ._statements import FIND_MARKER, Statement, sqlstate_of
 
-# The SQLSTATE classes of invalid data and violated constraints. An ORM may hold such a write back until the commit.
+_State = Literal["starting", "working", "confirming", "closing"]
+
+# The SQLSTATE classes with which PostgreSQL refuses a write: invalid data, and violated constraints.
 _REFUSED_WRITES = ("22", "23")
 
-# The outcome of each marker's claim, for as long as its message exists.
-_by_marker: weakref.WeakValueDictionary[str, ClaimOutcome] = weakref.WeakValueDictionary()
+# The outcomes of the claims that have succeeded in a caller's transaction, where a later claim can still undo them.
+# An entry lasts for as long as its message exists.
+_outcomes_by_marker: weakref.WeakValueDictionary[str, ClaimOutcome] = weakref.WeakValueDictionary()
 
 NO_WORK: Any = object()
 """The default of `work`. It is not None, which is what `work=book()` passes by mistake."""
@@ -32,7 +68,8 @@ class Block(Protocol):
     """The transaction or savepoint around a claim and its work. With a blocking library, no method yields."""
 
     is_async: bool
-    # Set by `begin` if the caller's transaction may be implicit. It adds a listener for that transaction's commit.
+    # This is normally None. `begin` sets it if the caller's transaction may be an implicit one, which nobody commits.
+    # It adds a listener for that transaction's commit.
     on_commit: Callable[[Callable[[], None]], None] | None
 
     async def begin(self, stack: contextlib.AsyncExitStack) -> bool:
@@ -40,6 +77,16 @@ class Block(Protocol):
 
     async def fetch(self, statement: Statement) -> Any:
         """Returns the first row of a statement, or None."""
+
+
+@dataclasses.dataclass(frozen=True)
+class _NewClaim:
+    """What the statement of a claim reports if the inbox did not have that claim."""
+
+    # Whether `phxqueue.in_test` is on, with which an application's test says that it will roll the transaction back.
+    is_in_test: bool
+    # The markers of the claims that were in the transaction before this one, oldest first.
+    earlier_markers: list[str]
 
 
 class WorkClaim:
@@ -53,19 +100,23 @@ class WorkClaim:
                 work.close()
             raise argument_error(f"work must be a function without arguments, not {work!r}: pass it without calling it")
         self._statement = begin_claim(message, name, keep_ms, has_work=True)
-        self._work, self._lease = work, message._lease
-        self._running = message._running_claims
+        self._state: _State = "starting"
+        self._work = work
+        self._lease = message._lease
+        # The message refuses an ack while this list has a claim whose work is not stopped.
+        self._running_claims = message._running_claims
         workflow = message._workflow
         self._step = workflow.note_claim() if workflow is not None and workflow.current_step is not None else None
         self._outcomes = message._claims if self._step is None else self._step.claims
         self._outcome = self._outcomes.setdefault(name or "", ClaimOutcome())
-        self._earlier_errors = self._outcomes.failures()
-        # The hook for dead letters may make a named claim after the lease has ended.
-        self._was_given_back = bool(name) and self._lease.is_given_back
-        self._was_stopped = bool(name) and self._is_stopped()
+        self._errors_at_start = self._outcomes.failures()
+        # A claim normally rolls back if its message is given back or its work is stopped. A named claim ignores either
+        # if it has happened before the call, because the hook for dead letters runs then, and may claim a refund.
+        self._ignores_give_back = bool(name) and self._lease.is_given_back
+        self._ignores_stop = bool(name) and self._is_stopped()
 
     def run_blocking(self, block: Block) -> bool:
-        """Like `run`, for a blocking library."""
+        """Like `run`, for a blocking library. Its block never yields, so the coroutine ends in its first step."""
         try:
             self.run(block).send(None)
         except StopIteration as end:
@@ -74,63 +125,60 @@ class WorkClaim:
 
     async def run(self, block: Block) -> bool:
         """Claims the message and runs the work. Returns False if the message is claimed already."""
-        earlier_markers: list[str] = []
-        has_begun = is_complete = False
-        self._running.append(self._is_stopped)
+        new_claim: _NewClaim | None = None
+        self._running_claims.append(self._is_stopped)
         try:
             async with contextlib.AsyncExitStack() as stack:
                 is_savepoint = await block.begin(stack)
-                row = await block.fetch(dataclasses.replace(self._statement, needs_transaction=False))
-                has_begun = True
-                if row is not None:
-                    earlier_markers = row[1].split()[:-1]
-                    if block.is_async:
-                        await await_call(self._work)
-                    else:
-                        block_on_call(self._work)
-                    await self._check(block, is_savepoint)
-                is_complete = True
-            if not is_complete:
-                # psycopg's block swallows the exception `Rollback`.
+                new_claim = await self._record(block)
+                if new_claim is not None:
+                    self._state = "working"
+                    await self._call_work(block)
+                    self._state = "confirming"
+                    await self._confirm(block, is_savepoint)
+                self._state = "closing"
+            if self._state != "closing":
+                # The block has swallowed an exception, and has rolled back.
                 raise self._fail(self._lost_error())
         except Exception as error:
-            # A handler may catch an error of its own work and return, but not one of the claim or its commit.
-            is_of_work = has_begun and (not is_complete or (sqlstate_of(error) or "").startswith(_REFUSED_WRITES))
-            if is_of_work:
-                self._outcomes.allow_rollback()
-            else:
-                self._fail(PhxQueueError("rolled_back", f"{self._statement.label} has failed: {error}"))
-            await self._check_earlier(block, earlier_markers)
+            self._note_exception(error)
+            if new_claim is not None:
+                await self._fail_undone_claims(block, new_claim.earlier_markers)
             raise
         finally:
-            self._running.remove(self._is_stopped)
-        self._outcome.error = None
-        if not is_savepoint:
-            self._note_commit()
-        elif block.on_commit is not None:
-            block.on_commit(self._note_commit)
-            # The first column says whether an application's test will roll the transaction back.
-            if row is not None and not row[0]:
-                problem = f"the transaction of {self._statement.label} has not committed: commit it before you return"
-                self._outcome.missing_commit = PhxQueueError("invalid_argument", problem)
-        if is_savepoint:
-            _by_marker[self._statement.marker] = self._outcome
-        return row is not None
+            self._running_claims.remove(self._is_stopped)
+        self._note_success(block, is_savepoint, new_claim)
+        return new_claim is not None
 
-    def _note_commit(self) -> None:
-        self._outcome.missing_commit = None
+    async def _record(self, block: Block) -> _NewClaim | None:
+        """Inserts the claim and adds its marker. Returns None if the inbox has the claim already."""
+        # The block is a transaction, and `_confirm` checks the work, so the library needs no watch on the commit yet.
+        row = await block.fetch(dataclasses.replace(self._statement, needs_transaction=False))
+        return None if row is None else _NewClaim(is_in_test=bool(row[0]), earlier_markers=row[1].split()[:-1])
 
-    async def _check(self, block: Block, is_savepoint: bool) -> None:
-        if self._lease.is_given_back and not self._was_given_back:
+    async def _call_work(self, block: Block) -> None:
+        if block.is_async:
+            await await_call(self._work)
+        else:
+            block_on_call(self._work)
+
+    async def _confirm(self, block: Block, is_savepoint: bool) -> None:
+        """Raises unless the writes of the finished work can commit together with the claim."""
+        # A handler that gives its message back expects the next delivery to run the work.
+        if self._lease.is_given_back and not self._ignores_give_back:
             problem = f"the message is given back, so {self._statement.label} must roll back"
             raise self._fail(PhxQueueError("suspended", problem))
-        if self._is_stopped() and not self._was_stopped:
+        # Work that is stopped may have returned before it was finished. A request to abort the message does not count
+        # here: no delivery follows it, so work that returns must commit.
+        if self._is_stopped() and not self._ignores_stop:
             raise self._fail(given_back_error(self._statement))
-        # The next delivery would skip this work, and with it an inner claim that has failed.
+        # Another claim of this step or message may have failed inside the work. If this one committed, the next
+        # delivery would skip the work, and so never repeat the inner claim.
         for error in self._outcomes.failures():
-            if error not in self._earlier_errors:
+            if error not in self._errors_at_start:
                 raise self._fail(error)
-        # The rest of the caller's transaction gets the checks of a claim without `work`.
+        # The caller's transaction goes on after a savepoint. With `needs_transaction`, the library starts to watch the
+        # commit of that transaction, as it does for a claim without `work`.
         values: dict[str, object] = {"marker": self._statement.marker}
         find = dataclasses.replace(self._statement, text=FIND_MARKER, values=values, needs_transaction=is_savepoint)
         try:
@@ -140,23 +188,56 @@ class WorkClaim:
         if row is None:
             raise self._fail(self._lost_error())
 
-    async def _check_earlier(self, block: Block, markers: list[str]) -> None:
-        """Work that rolls back the caller's whole transaction also undoes the earlier claims of a batch."""
-        if not markers:
+    def _note_success(self, block: Block, is_savepoint: bool, new_claim: _NewClaim | None) -> None:
+        """Updates the outcome after the block has closed."""
+        self._outcome.error = None
+        if not is_savepoint:
+            self._note_commit()
+            return
+        # Normally the caller's own block commits. If its transaction may be implicit, the ack of a new claim needs
+        # proof of the commit, except in an application's test.
+        if block.on_commit is not None:
+            block.on_commit(self._note_commit)
+            if new_claim is not None and not new_claim.is_in_test:
+                problem = f"the transaction of {self._statement.label} has not committed: commit it before you return"
+                self._outcome.missing_commit = PhxQueueError("invalid_argument", problem)
+        _outcomes_by_marker[self._statement.marker] = self._outcome
+
+    def _note_commit(self) -> None:
+        self._outcome.missing_commit = None
+
+    def _note_exception(self, error: Exception) -> None:
+        """Updates the outcome by the second table at the top of this file."""
+        is_refused_write = self._state == "closing" and (sqlstate_of(error) or "").startswith(_REFUSED_WRITES)
+        if self._state in ("working", "confirming") or is_refused_write:
+            # A failed check has stored its own error already. The handler may let the exception roll back its whole
+            # transaction and then catch it, so no claim of this step or message waits for a commit any longer.
+            self._outcomes.allow_rollback()
+        else:
+            self._fail(PhxQueueError("rolled_back", f"{self._statement.label} has failed: {error}"))
+
+    async def _fail_undone_claims(self, block: Block, earlier_markers: list[str]) -> None:
+        """Gives an error to the earlier claims of the transaction, as in a batch, if this failed call has undone them.
+
+        Normally only this claim's savepoint is rolled back, and the marker of the claim before it is still there. That
+        marker is missing or unreadable if the work has ended the caller's whole transaction.
+        """
+        if not earlier_markers:
             return
         with contextlib.suppress(Exception):
-            if await block.fetch(Statement(FIND_MARKER, {"marker": markers[-1]})) is not None:
+            if await block.fetch(Statement(FIND_MARKER, {"marker": earlier_markers[-1]})) is not None:
                 return
         problem = f"the work of {self._statement.label} has ended a transaction that had other claims"
-        for outcome in filter(None, map(_by_marker.get, markers)):
+        for outcome in filter(None, map(_outcomes_by_marker.get, earlier_markers)):
             outcome.error = PhxQueueError("rolled_back", f"{problem}: do not commit or roll back inside work")
 
     def _is_stopped(self) -> bool:
-        """Work that was told to stop may have returned early. After an ack, no delivery would repeat it."""
+        """Whether the work has been told to stop. That does not count after an ack, which no delivery follows."""
         has_timed_out = self._step is not None and self._step.timeout is not None
         return self._lease.action != "ack" and (has_timed_out or self._lease.abort_reason is not None)
 
     def _fail(self, error: PhxQueueError) -> PhxQueueError:
+        """Stores an error in the outcome, and returns it."""
         self._outcome.error = error
         return error
 

@@ -4,6 +4,7 @@ import contextlib
 from typing import Any
 
 from ..._errors import PhxQueueError
+from .._claims import given_back_error
 from .._statements import FIND_MARKER, Statement, sqlstate_of
 
 # libpq's state of such a connection, and PostgreSQL's code for a statement on it.
@@ -45,13 +46,6 @@ def find_commit_error(driver: Any, claims: list[Statement]) -> PhxQueueError | N
 def to_marker_query(claim: Statement) -> str:
     """Selects a row unless a savepoint has undone the claim. It has no parameters, whose form differs by driver."""
     return FIND_MARKER % {"marker": f"'{claim.marker}'"}
-
-
-def given_back_error(claim: Statement) -> PhxQueueError:
-    """The error of a claim that would make the next delivery skip unfinished work."""
-    return PhxQueueError(
-        "rolled_back", f"{claim.label} is rolled back, because the message was given back or timed out"
-    )
 
 
 def aborted_error() -> PhxQueueError:

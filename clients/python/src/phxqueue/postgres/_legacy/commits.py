@@ -10,8 +10,9 @@ from collections.abc import Callable, Generator
 from typing import Any
 
 from ..._workflows.sqlalchemy_watch import is_transaction_open
+from .._claims import given_back_error
 from .._statements import Statement
-from .aborted import aborted_error, find_commit_error, given_back_error, is_aborted, to_marker_query
+from .aborted import aborted_error, find_commit_error, is_aborted, to_marker_query
 
 # libpq's states of a connection in a transaction, without and with an error.
 _IN_TRANSACTION = (2, 3)
@@ -73,7 +74,8 @@ def expect_commit(connection: Any, claim: Statement, must_commit: bool) -> None:
 
 
 def _check_commit(connection: Any) -> None:
-    driver, claims = connection.connection.dbapi_connection, _claims.pop(connection.get_transaction(), [])
+    driver = connection.connection.dbapi_connection
+    claims = _claims.pop(connection.get_transaction(), [])
     if error := find_commit_error(driver, claims):
         # SQLAlchemy assumes that a failed commit has ended the transaction.
         driver.rollback()
