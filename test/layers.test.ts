@@ -75,8 +75,8 @@ const SUBFOLDERS: Readonly<Record<string, string>> = {
   'paxos/state_transfer': 'core checkpoint storage repair',
   'paxos/transport': 'core bootstrap state_transfer',
   'paxos/driver': 'core checkpoint storage state_transfer repair',
-  'postgres/follow_ups': 'schema relay',
-  'postgres/inbox': 'schema legacy',
+  'postgres/follow_ups': 'schema',
+  'postgres/inbox': 'schema',
   'postgres/legacy': 'schema inbox follow_ups',
   'postgres/outbox': 'schema',
   'postgres/relay': 'schema outbox follow_ups',
@@ -181,6 +181,19 @@ test('named and numbered queues import nothing of each other, and their shared c
       [],
     );
   }
+});
+
+test('only the public object inbox uses the deprecated forms and the patches of postgres/legacy', (t) => {
+  // Types count here. No file in postgres/ imports the two files that are allowed, so none reaches the folder through them.
+  const importersOf = (target: RegExp): string[] => {
+    const importers = LOCAL_IMPORTS.filter(({ from, to }) => target.test(to) && !target.test(from));
+    return [...new Set(importers.map(({ from }) => from))].sort();
+  };
+  t.deepEqual(importersOf(/^postgres\/legacy\//), ['postgres.ts', 'postgres/inbox.ts']);
+  t.deepEqual(
+    importersOf(/^postgres(?:\/inbox)?\.ts$/).filter((file) => file.startsWith('postgres/')),
+    [],
+  );
 });
 
 test("the gateway's operations import neither Fastify nor a transport, not even types", (t) => {

@@ -1,8 +1,9 @@
 /** The entry point `phxqueue/postgres`: an outbox and an inbox in the application's own database. */
 
 export type { Queryable } from './postgres/database.js';
-export type { ClaimOptions } from './postgres/inbox/claim.js';
-export { type Inbox, type InboxHandler, type InboxOptions, inbox } from './postgres/legacy/once.js';
+export type { ClaimOptions } from './postgres/inbox/claim_arguments.js';
+export { type Inbox, inbox } from './postgres/inbox.js';
+export type { InboxHandler, InboxOptions } from './postgres/legacy/once.js';
 export type { OutboxSelector, OutboxSignalOptions } from './postgres/outbox/controls.js';
 export type { FailedOptions, FailedRow, OutboxStatus } from './postgres/outbox/status.js';
 export { type Outbox, outbox } from './postgres/outbox.js';

@@ -88,16 +88,6 @@ export function adaptForSend(tx: Transaction, action: 'send' | 'abort' | 'signal
   return adapter;
 }
 
-/** Resolves to the driver's client beneath a transaction of Knex, TypeORM or Drizzle, and otherwise to `tx` itself. */
-export async function driverOf(tx: Transaction): Promise<unknown> {
-  const knex = fieldOf(tx, 'client');
-  const acquire = fieldOf(knex, 'acquireConnection');
-  // In a transaction, this takes no further connection.
-  if (fieldOf(knex, 'transacting') === true && typeof acquire === 'function') return acquire.call(knex);
-  const runner = fieldOf(fieldOf(tx, 'manager') ?? tx, 'queryRunner');
-  return fieldOf(runner, 'databaseConnection') ?? fieldOf(fieldOf(tx, 'session'), 'client') ?? tx;
-}
-
 /** Reads a property that the type of a value does not show. */
 export function fieldOf(value: unknown, name: string): unknown {
   return Reflect.get(Object(value), name);

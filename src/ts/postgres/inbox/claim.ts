@@ -1,197 +1,162 @@
-/** `inbox.claim`: records a message in a transaction that the application owns. */
-
-import { randomBytes } from 'node:crypto';
-import { shared } from '../../common/copies.js';
-import { OUTBOX_ID_HEADER } from '../../common/queue_api/message_fields.js';
-import { describeValue } from '../../common/text/describe.js';
-import { Message } from '../../sdk/api/message.js';
-import { checkNotGenerator } from '../../sdk/api/worker_options.js';
-import { now } from '../../sdk/base/clock.js';
-import { argumentError, PhxQueueError } from '../../sdk/base/errors.js';
-import { checkRange } from '../../sdk/base/limits.js';
-import { OptionReader } from '../../sdk/base/options.js';
-import { type ClaimCall, Claims } from '../../sdk/leases/claims.js';
-import type { Lease } from '../../sdk/leases/lease.js';
+/**
+ * `inbox.claim` with `work`: runs a message's work once, inside a transaction that the application opens and commits.
+ *
+ * In the normal case, the call inserts the claim into the inbox's table, calls `work`, confirms that the transaction can still
+ * commit, and resolves to true. The application then commits the claim together with the writes. A later delivery finds the
+ * claim, and resolves to false without calling `work`. The rest of this file keeps a claim from committing without all of
+ * its work, and a message from being acknowledged after its writes were lost.
+ *
+ * Terms:
+ * - A *marker* is a random text that a claim appends to a setting of its transaction. A rollback that removes the claim also
+ *   removes its marker, and a failed query makes the setting unreadable. A readable marker thus proves that the claim stands.
+ * - A message is *given back* once its handler has called `nack`, `release` or `postpone`.
+ * - A claim has a *position* in its transaction, which can have several claims, as for a batch. The `first` claim needs no
+ *   savepoint. A `later` claim runs in one, so that its failure leaves the earlier claims intact. Two claims that run at the
+ *   same time, neither inside the other's work, both become `concurrent`. No savepoint can separate their statements, so they
+ *   open none, and do not use one that they have opened.
+ *
+ *     From         To           When
+ *     starting     working      The claim is the transaction's first, and is new.
+ *     starting     releasing    The claim is the transaction's first, and the inbox has it already.
+ *     starting     recording    The transaction has an earlier claim, so the first statement has recorded nothing.
+ *     recording    working      The second statement, which follows the savepoint, finds that the claim is new.
+ *     recording    releasing    The second statement finds that the inbox has the claim already.
+ *     working      confirming   `work` has returned.
+ *     confirming   releasing    The checks of `confirm` have passed, no other claim's rollback has undone this one, and no claim
+ *                               of the same message inside `work` has left a failure that prevents the ack.
+ *     releasing    (resolved)   The savepoint of a `later` claim is released. The result says whether `work` has run.
+ *     any state    (rejected)   A statement, a check or `work` has thrown. The caller gets that error.
+ *
+ * The state in which an error occurs decides what else happens:
+ *
+ *     State        The call rolls back   The error prevents the ack, even if the handler catches it
+ *     starting     no                    yes
+ *     working      yes                   no, because a handler may catch a declined payment, and return
+ *     any other    yes                   yes
+ *
+ * The ack is possible again once a call with the same name, in the same step, has succeeded. A call that has not ended
+ * prevents the ack too. Whatever prevents the ack also fails the workflow step in which the claim runs. The claims of a
+ * step that has timed out prevent nothing, because that step has failed already.
+ */
+import { PhxQueueError } from '../../sdk/base/errors.js';
+import type { Claims } from '../../sdk/leases/claims.js';
 import type { StepAction } from '../../sdk/leases/workflow_run.js';
-import { handled_messages } from '../../sdk/sending/handled_ids.js';
-import { KEEP_MS_MAX } from '../database.js';
-import { type Watch, watchTransaction } from '../legacy/commit_check.js';
-import { INBOX_KEEP_MS, PARTLY_COMMITTED } from '../schema/claim_functions.js';
-import { type Adapter, adapt, fieldOf, type Transaction } from '../transactions.js';
-import { CHECK_MARKER, CLAIM, MARKER_BYTES, PREVENT_COMMIT } from './claim_statements.js';
-import { Member } from './claim_transaction.js';
-import { claimKeyOf } from './inbox_rows.js';
+import type { Claim } from './claim_arguments.js';
+import { CHECK_MARKER, NO_MARKER, PREVENT_COMMIT, type Recorded, recordClaim } from './claim_statements.js';
+import { ClaimInTransaction, type RollbackScope } from './claim_transaction.js';
 
-/** Options of `inbox.claim`. */
-export interface ClaimOptions {
-  /**
-   * Tells two pieces of work for one message apart.
-   * @default none
-   */
-  readonly name?: string | undefined;
-  /**
-   * How long the inbox remembers the claim. It must exceed the time after which a message can return.
-   * @default 1209600000 (14 days)
-   */
-  readonly keepMs?: number | undefined;
-}
+type State = 'starting' | 'recording' | 'working' | 'confirming' | 'releasing';
 
-const CLAIM_OPTIONS = new OptionReader<ClaimOptions>('inbox.claim', { name: 'value', keepMs: 'number' });
+/** Is called and awaited once a claim is known to be new or repeated, before any work. Its error fails the claim. */
+export type OnRecorded = (claim: Claim, recorded: Recorded) => Promise<unknown>;
 
-/** A call whose arguments are valid. */
-interface Claim extends ClaimCall {
-  readonly tx: Transaction;
-  readonly database: Adapter;
-  readonly lease: Lease;
-  readonly claims: Claims;
-  readonly name: string;
-  readonly marker: string;
-  /** The arguments of `phxqueue.claim`. */
-  readonly values: readonly string[];
-}
-
-/** See `Inbox.claim`. */
-export async function claimMessage<Body>(
-  tx: Transaction,
-  message: Message<Body>,
-  work_or_options?: (() => unknown) | string | ClaimOptions,
-  options?: string | ClaimOptions,
-): Promise<boolean> {
-  if (typeof work_or_options === 'function') {
-    checkNotGenerator('inbox.claim', work_or_options);
-    return claimWithWork(prepare(tx, message, options), work_or_options);
-  }
-  // These mistakes would commit a claim whose work nothing runs or awaits.
-  if (options !== undefined || typeof fieldOf(work_or_options, 'then') === 'function') {
-    throw argumentError('the third argument of inbox.claim must be a function that does the work');
-  }
-  return claimWithoutWork(prepare(tx, message, work_or_options));
-}
-
-function prepare<Body>(tx: Transaction, message: Message<Body>, options: string | ClaimOptions = {}): Claim {
-  const database = adapt('inbox.claim', tx);
-  if (database.autocommits) {
-    throw argumentError('inbox.claim needs an open transaction, or the claim would commit without your writes');
-  }
-  if (!(message instanceof Message)) {
-    throw argumentError('inbox.claim needs a message from a client of the same package version');
-  }
-  const given = typeof options === 'object' ? options : { name: options };
-  const { name = '', keepMs = INBOX_KEEP_MS } = CLAIM_OPTIONS.read(given);
-  if (typeof name !== 'string') throw argumentError(`the name of a claim must be a string, not ${describeValue(name)}`);
-  checkRange('keepMs', keepMs, 1, KEEP_MS_MAX);
-  const { inbox_id, step } = claimKeyOf(message);
-  const lease = Message.leaseOf(message);
-  const action = lease.handler.execution?.actions.current;
-  // A later run skips a finished step, so the code after that step does not depend on the claim.
-  if (action === undefined) noteClaim(message.queue, lease);
-  else action.has_claim = true;
-  const values = [message.queue, message.group, inbox_id, name, String(Math.ceil(keepMs)), step ?? ''];
-  const marker = randomBytes(MARKER_BYTES).toString('base64url');
-  lease.handler.claims ??= new Claims();
-  return {
-    tx,
-    database,
-    lease,
-    claims: lease.handler.claims,
-    action,
-    name,
-    key: JSON.stringify([step, name]),
-    marker,
-    values,
-  };
-}
-
-/** The result of the statement `CLAIM`. */
-interface Recorded {
-  readonly is_new: boolean;
-  readonly is_skipped: boolean;
-  readonly xid: string;
-  readonly first_marker: string;
-  readonly watch?: Watch | undefined;
-}
-
-/** Inserts the claim's rows and starts to watch their transaction, if that has the expected first marker. */
-async function record(
-  { tx, database, action, marker, values }: Claim,
-  expected_marker: string,
-  needs_watch = false,
-): Promise<Recorded> {
-  const result = await database.query(CLAIM, [expected_marker, ...values, marker]).catch(explainPartlyCommitted);
-  const [claimed, in_test, xid = '', first_marker = ''] = typeof result === 'string' ? result.split(',') : [];
-  if (claimed === 'skipped') return { is_new: false, is_skipped: true, xid, first_marker };
-  // To take a missing row for false would skip the work for good.
-  if (claimed !== 'true' && claimed !== 'false') throw argumentError('inbox.claim needs the rows of its query from tx');
-  // After false, there are no writes that a rollback could lose.
-  const must_end = claimed === 'true' && in_test !== 'on';
-  const watch = await watchTransaction(tx, must_end && (needs_watch || action !== undefined));
-  if (must_end) action?.transactions.push(watch.isOpen);
-  return {
-    is_new: claimed === 'true',
-    is_skipped: false,
-    xid,
-    first_marker,
-    watch: must_end && needs_watch ? watch : undefined,
-  };
-}
-
-async function claimWithoutWork(claim: Claim): Promise<boolean> {
-  // A named claim may stand for a finished part of a message that is then postponed.
-  const { is_new, watch } = await record(claim, 'any', claim.name === '');
-  const run = watch?.runBeforeCommit;
-  // The marker is gone if the handler has rolled the claim back to a savepoint. The rest may then commit.
-  if (run !== undefined) claim.claims.give_back_listeners.push(() => run(PREVENT_COMMIT, [claim.marker, '']));
-  return is_new;
-}
-
-async function claimWithWork(claim: Claim, work: () => unknown): Promise<boolean> {
-  const { database, claims, lease, action, marker } = claim;
-  // `onDeadLetter` runs after the nack, and may make a named claim.
+/** Records a claim, and runs `work` if the claim is new. Resolves to whether `work` has run. It never commits. */
+export async function claimWithWork(claim: Claim, work: () => unknown, onRecorded?: OnRecorded): Promise<boolean> {
+  const { database, claims, lease, action } = claim;
+  // A claim normally commits only while the worker may still acknowledge its message. The exception is a named claim that
+  // starts after the message was given back, because `onDeadLetter` runs after the nack, and may claim a refund.
   const needs_lease = claim.name === '' || lease.may_ack;
-  if (action !== undefined) guardStep(action, claims);
+  if (action !== undefined) failStepAfterFailedClaim(action, claims);
+
+  let state: State = 'starting';
+  // This is set when the state `starting` ends.
+  let in_transaction: ClaimInTransaction | undefined;
   claims.running.add(claim);
-  // Only the first claim of a transaction is recorded at once. A later one needs a savepoint to protect the earlier ones.
-  const first = await record(claim, '').catch((error: unknown) => {
-    claims.running.delete(claim);
-    claims.noteFailure(claim, error);
-    throw error;
-  });
-  const member = new Member(claim, first.first_marker);
-  const savepoint = `savepoint "phxqueue_${marker}"`;
-  const usesSavepoint = (): boolean => first.is_skipped && !member.is_concurrent;
-  let is_running_work = false;
   try {
-    if (usesSavepoint()) await database.query(savepoint, []);
-    const { is_new, is_skipped } = first.is_skipped ? await record(claim, first.first_marker) : first;
-    if (is_skipped)
-      throw new PhxQueueError('rolled_back', 'the transaction has ended before its claim: await the claim');
-    if (is_new) {
-      is_running_work = true;
-      await member.run(work);
-      is_running_work = false;
-      await confirm(claim, needs_lease);
-      member.check();
+    // Only the database knows whether the transaction has a claim already. Most have none, and need just this statement.
+    let recorded = await record(claim, NO_MARKER, onRecorded);
+    in_transaction = new ClaimInTransaction(claim, recorded);
+
+    if (recorded.outcome === 'unrecorded') {
+      state = 'recording';
+      if (in_transaction.position === 'later') await database.query(savepointOf(claim), []);
+      recorded = await record(claim, recorded.first_marker, onRecorded);
+      // The earlier claim's marker is gone, so the connection has left the transaction that the first statement saw.
+      if (recorded.outcome === 'unrecorded') {
+        throw new PhxQueueError('rolled_back', 'the transaction has ended before its claim: await the claim');
+      }
     }
-    if (usesSavepoint()) await database.query(`release ${savepoint}`, []);
-    if (!is_new) member.leave();
+
+    const is_new = recorded.outcome === 'new';
+    if (is_new) {
+      state = 'working';
+      await in_transaction.runWork(work);
+      state = 'confirming';
+      await confirm(claim, needs_lease);
+      in_transaction.checkOtherClaims();
+    }
+
+    state = 'releasing';
+    if (in_transaction.position === 'later') await database.query(`release ${savepointOf(claim)}`, []);
+    // A new claim stays listed, because another claim can still roll its writes back. A repeated one has no writes.
+    if (!is_new) in_transaction.leave();
     claims.noteSuccess(claim);
     return is_new;
   } catch (error) {
-    // An error of `work` itself does not prevent the ack: a handler may catch a declined payment, and return.
-    if (!is_running_work) claims.noteFailure(claim, error);
-    // A caller that catches the error must not be able to commit half of the work.
-    const is_aborted = !(await succeeds(database.query(PREVENT_COMMIT, [marker, first.xid])));
-    const is_contained = is_aborted && usesSavepoint() && (await succeeds(rollBackTo(database, savepoint)));
-    member.noteRollback(is_contained ? 'savepoint' : 'transaction', error);
+    if (state !== 'working') claims.noteFailure(claim, error);
+    if (in_transaction !== undefined) {
+      const scope = await rollBack(claim, in_transaction);
+      // The other claims within that scope have lost their writes, so their messages must not be acknowledged.
+      in_transaction.noteRollback(scope, error);
+    }
     throw error;
   } finally {
     claims.running.delete(claim);
   }
 }
 
-async function rollBackTo(database: Adapter, savepoint: string): Promise<void> {
-  await database.query(`rollback to ${savepoint}`, []);
-  await database.query(`release ${savepoint}`, []);
+/** Records the claim if the transaction's first marker is the expected one, and then calls `onRecorded`. */
+async function record(claim: Claim, expected_marker: string, onRecorded: OnRecorded | undefined): Promise<Recorded> {
+  const recorded = await recordClaim(claim, expected_marker);
+  if (recorded.outcome !== 'unrecorded') await onRecorded?.(claim, recorded);
+  return recorded;
+}
+
+/** Throws unless the writes of the finished work can commit together with the claim. The first problem is reported. */
+async function confirm({ database, lease, action, marker }: Claim, needs_lease: boolean): Promise<void> {
+  const [has_marker] = await Promise.allSettled([database.query(CHECK_MARKER, [marker])]);
+  if (needs_lease) {
+    // A lost lease or a time limit fires the work's signal, so the work may have returned before it was finished. A request
+    // to abort the message does not count here: no delivery follows it, so work that returns must commit.
+    const interruption = lease.abort_reason ?? action?.timeout;
+    if (interruption !== undefined) throw interruption;
+    // A handler that gives its message back expects the next delivery to run the work.
+    if (!lease.may_ack) throw new PhxQueueError('suspended', 'the message is given back, so its claim must roll back');
+  }
+  if (has_marker.status === 'rejected') {
+    const problem = 'the transaction of a claim cannot commit: if its work catches a failed query, use a savepoint';
+    throw new PhxQueueError('rolled_back', problem, { cause: has_marker.reason });
+  }
+  if (has_marker.value !== 'true') {
+    const problem = 'a claim is no longer part of an open transaction: its work must not commit it or roll it back';
+    throw new PhxQueueError('rolled_back', problem);
+  }
+}
+
+/**
+ * Makes sure that a caller who catches a claim's error cannot commit half of the work, and resolves to how much is lost.
+ *
+ * The application owns the transaction, so this sends no ROLLBACK. It sends a statement that fails on purpose, after which
+ * PostgreSQL turns a COMMIT into a rollback. A `later` claim then returns to its savepoint, which makes the transaction usable
+ * again, with its earlier claims. A `first` or `concurrent` claim leaves the whole transaction aborted.
+ */
+async function rollBack(claim: Claim, in_transaction: ClaimInTransaction): Promise<RollbackScope> {
+  const { database, marker } = claim;
+  // The statement succeeds only if the claim's transaction has ended. It thus spares the connection's next transaction.
+  const has_ended = await succeeds(database.query(PREVENT_COMMIT, [marker, in_transaction.xid]));
+  if (has_ended || in_transaction.position !== 'later') return 'transaction';
+  // The savepoint is missing if the work has rolled back to an older one.
+  return (await succeeds(rollBackToSavepoint(claim))) ? 'savepoint' : 'transaction';
+}
+
+async function rollBackToSavepoint(claim: Claim): Promise<void> {
+  await claim.database.query(`rollback to ${savepointOf(claim)}`, []);
+  await claim.database.query(`release ${savepointOf(claim)}`, []);
+}
+
+/** Returns the statement that opens a claim's savepoint. After `release` or `rollback to`, the same words name it. */
+function savepointOf({ marker }: Claim): string {
+  return `savepoint "phxqueue_${marker}"`;
 }
 
 async function succeeds(query: Promise<unknown>): Promise<boolean> {
@@ -199,79 +164,15 @@ async function succeeds(query: Promise<unknown>): Promise<boolean> {
   return status === 'fulfilled';
 }
 
-/** Fails a step that returns after a failed claim, because later runs would skip that step. */
-function guardStep(action: StepAction, claims: Claims): void {
+/**
+ * Fails a step that returns although one of its claims has failed or is still running. The step would otherwise be recorded
+ * as finished, and later runs of the workflow would skip it.
+ */
+function failStepAfterFailedClaim(action: StepAction, claims: Claims): void {
+  // When a step returns, it asks each of these functions whether a transaction is still open. This one throws, or says no.
   action.transactions.push(() => {
     const problem = claims.findProblem(action);
     if (problem !== undefined) throw problem.error;
     return false;
   });
-}
-
-/** Throws unless the writes of the finished work can commit together with the claim. */
-async function confirm({ database, lease, action, marker }: Claim, needs_lease: boolean): Promise<void> {
-  const [check] = await Promise.allSettled([database.query(CHECK_MARKER, [marker])]);
-  // The work may have returned early because its signal has fired.
-  const interruption = lease.abort_reason ?? action?.timeout;
-  if (needs_lease && interruption !== undefined) throw interruption;
-  if (needs_lease && !lease.may_ack)
-    throw new PhxQueueError('suspended', 'the message is given back, so its claim must roll back');
-  if (check.status === 'rejected') {
-    const problem = 'the transaction of a claim cannot commit: if its work catches a failed query, use a savepoint';
-    throw new PhxQueueError('rolled_back', problem, { cause: check.reason });
-  }
-  if (check.value !== 'true') {
-    const problem = 'a claim is no longer part of an open transaction: its work must not commit it or roll it back';
-    throw new PhxQueueError('rolled_back', problem);
-  }
-}
-
-/** Other errors stay as they are, so that the application's retry recognises a serialization failure. */
-function explainPartlyCommitted(error: unknown): never {
-  for (const each of [error, fieldOf(error, 'cause')]) {
-    const [problem] = new RegExp(`${PARTLY_COMMITTED} ".*"`, 's').exec(String(fieldOf(each, 'message'))) ?? [];
-    if (problem !== undefined) throw new PhxQueueError('partly_committed', problem, { cause: error });
-  }
-  throw error;
-}
-
-/** An entry of `handled_messages` that counts until its lease ends. */
-class ClaimedMessage {
-  readonly queue: string;
-  readonly #lease: Lease;
-
-  constructor(queue: string, lease: Lease) {
-    this.queue = queue;
-    this.#lease = lease;
-  }
-
-  get has_ended(): boolean {
-    const { settlement, abort_reason, is_kept, until_ms } = this.#lease;
-    return settlement !== undefined || abort_reason !== undefined || (!is_kept && now() > until_ms);
-  }
-
-  get headers(): Readonly<Record<string, string>> {
-    return this.has_ended ? {} : this.#lease.json.headers;
-  }
-}
-
-const CLAIMED = shared('claimed messages', new Set<ClaimedMessage>());
-/** With more than one, ended entries go faster than new ones come. */
-const CHECKS_PER_CLAIM = 4;
-
-function noteClaim(queue: string, lease: Lease): void {
-  if (lease.handler.has_claim) return;
-  lease.handler.has_claim = true;
-  if (!(OUTBOX_ID_HEADER in lease.json.headers)) return;
-  // No event marks the end of a lease from `receive`, so each claim looks at the next few entries in turn.
-  let checks = Math.min(CHECKS_PER_CLAIM, CLAIMED.size);
-  for (const entry of CLAIMED) {
-    if (checks-- === 0) break;
-    CLAIMED.delete(entry);
-    if (entry.has_ended) handled_messages.delete(entry);
-    else CLAIMED.add(entry);
-  }
-  const entry = new ClaimedMessage(queue, lease);
-  CLAIMED.add(entry);
-  handled_messages.add(entry);
 }

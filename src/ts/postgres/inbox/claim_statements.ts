@@ -2,8 +2,11 @@
  * The statements of `inbox.claim`. Only texts go in and out, because each library converts other types in its own way.
  *
  * Each call appends a random marker to a local setting, which a rollback undoes together with the claim's row. All calls
- * share one setting, because a session never frees the name of a setting.
+ * use one setting, because a session never frees the name of a setting.
  */
+import { argumentError, PhxQueueError } from '../../sdk/base/errors.js';
+import { PARTLY_COMMITTED } from '../schema/claim_functions.js';
+import { type Adapter, fieldOf } from '../transactions.js';
 
 const MARKERS = "current_setting('phxqueue.claims', true)";
 const HAS_MARKER = `strpos(${MARKERS}, $1::text) > 0`;
@@ -16,7 +19,7 @@ const FIRST_MARKER = `left(concat(${MARKERS}), ${(MARKER_BYTES * 4) / 3})`;
  * Claims a message and adds the marker `$8`, if `$1` is `any` or the transaction's first marker, which is empty at first.
  * It returns the outcome (`true`, `false` or `skipped`), `phxqueue.in_test`, the transaction's id and its first marker.
  */
-export const CLAIM: string = `select concat(case when $1::text in ('any', ${FIRST_MARKER}) then concat(
+const CLAIM: string = `select concat(case when $1::text in ('any', ${FIRST_MARKER}) then concat(
     phxqueue.claim($2::text, $3::text, $4::text, $5::text, $6::text::bigint, nullif($7::text, ''))::text,
     left(set_config('phxqueue.claims', concat(${MARKERS}, $8::text), true), 0)) else 'skipped' end,
   ',', current_setting('phxqueue.in_test', true), ',', txid_current(), ',', ${FIRST_MARKER}) as result`;
@@ -30,3 +33,62 @@ export const CHECK_MARKER: string = `select (${HAS_MARKER})::text as result`;
  */
 export const PREVENT_COMMIT: string = `select (case when ${HAS_MARKER} or txid_current_if_assigned()::text = $2::text
   then 'inbox.claim aborts this transaction, because its message is not handled' end)::integer::text as result`;
+
+/** As the condition of `recordClaim`: the transaction must have no claim yet. */
+export const NO_MARKER = '';
+/** As the condition of `recordClaim`: the transaction may have any claims. */
+export const ANY_MARKER = 'any';
+
+/** What `recordClaim` needs to know of a claim. */
+export interface ClaimRequest {
+  readonly database: Adapter;
+  /** The arguments of the SQL function `phxqueue.claim`. */
+  readonly values: readonly string[];
+  /** A random text that stands for this call in its transaction. */
+  readonly marker: string;
+}
+
+/** The result of `recordClaim`. */
+export interface Recorded {
+  /**
+   * `new`: the claim's rows are inserted, so the work is still to be done. `repeated`: a committed transaction, or this one,
+   * has the rows already. `unrecorded`: the transaction has another first marker than expected, so nothing has changed.
+   */
+  readonly outcome: 'new' | 'repeated' | 'unrecorded';
+  /** Whether `phxqueue.in_test` is on, with which an application's test says that it will roll the transaction back. */
+  readonly is_in_test: boolean;
+  /** The transaction's id. */
+  readonly xid: string;
+  /** The marker of the transaction's first claim, which may be this one. */
+  readonly first_marker: string;
+}
+
+/** Inserts a claim's rows and adds its marker, provided that the transaction's first marker is the expected one. */
+export async function recordClaim(
+  { database, values, marker }: ClaimRequest,
+  expected_marker: string,
+): Promise<Recorded> {
+  const result = await database.query(CLAIM, [expected_marker, ...values, marker]).catch(explainPartlyCommitted);
+  const [claimed, in_test, xid = '', first_marker = ''] = typeof result === 'string' ? result.split(',') : [];
+  return { outcome: outcomeOf(claimed), is_in_test: in_test === 'on', xid, first_marker };
+}
+
+function outcomeOf(claimed: string | undefined): Recorded['outcome'] {
+  if (claimed === 'true') return 'new';
+  if (claimed === 'false') return 'repeated';
+  if (claimed === 'skipped') return 'unrecorded';
+  // The application's own adapter may return no rows. To take that for a repetition would skip the work for good.
+  throw argumentError('inbox.claim needs the rows of its query from tx');
+}
+
+/**
+ * Gives the code `partly_committed` to the error for a row that a handler has left unfinished. Other errors stay as they
+ * are, so that the application's retry recognises a serialization failure.
+ */
+function explainPartlyCommitted(error: unknown): never {
+  for (const each of [error, fieldOf(error, 'cause')]) {
+    const [problem] = new RegExp(`${PARTLY_COMMITTED} ".*"`, 's').exec(String(fieldOf(each, 'message'))) ?? [];
+    if (problem !== undefined) throw new PhxQueueError('partly_committed', problem, { cause: error });
+  }
+  throw error;
+}

@@ -1,88 +1,124 @@
-/** Tracks the claims with work that share a transaction, because the failure of one can undo the others. */
+/**
+ * Tracks the claims with work that run in one transaction, because the failure of one can undo the others.
+ *
+ * Each transaction has a list of the claims whose writes it may still lose. A claim joins the list after its first statement.
+ * Normally it stays there after its call has ended, because nothing reports the commit. It leaves the list earlier if it turns
+ * out to be a repetition, if it fails, or if the rollback of another claim undoes it. In the last case it must fail too:
+ * a running claim throws after its work, and a finished one prevents the ack of its message.
+ */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { PhxQueueError } from '../../sdk/base/errors.js';
-import type { ClaimCall, Claims } from '../../sdk/leases/claims.js';
+import type { Claims } from '../../sdk/leases/claims.js';
+import type { Claim } from './claim_arguments.js';
+import type { Recorded } from './claim_statements.js';
 
-interface Call extends ClaimCall {
-  readonly claims: Claims;
-  readonly marker: string;
-}
+/**
+ * How a claim relates to the others of its transaction. It starts as the `first` or as a `later` one. It becomes `concurrent`
+ * for good if it runs at the same time as another claim, and neither is inside the other's work.
+ */
+export type Position = 'first' | 'later' | 'concurrent';
+
+/** What a failed claim has rolled back: only its own savepoint, or the whole transaction. */
+export type RollbackScope = 'savepoint' | 'transaction';
 
 /** The markers of the claims whose work has called the running code. */
 const enclosing_markers = new AsyncLocalStorage<readonly string[]>();
-/** The members of each transaction by its first marker. An adapter cannot be the key, because each call may have its own. */
-const TRANSACTIONS = new Map<string, WeakRef<Set<Member>>>();
-/** No event marks the end of a transaction, so its entry lasts as long as one of its messages. */
-const KEPT = new WeakMap<Claims, Set<Member>[]>();
+/** The list of each transaction, by its first marker. An adapter cannot be the key, because each call may have its own. */
+const LISTS = new Map<string, WeakRef<Set<ClaimInTransaction>>>();
+/** No event marks the end of a transaction, so this keeps its list alive for as long as one of its deliveries exists. */
+const LISTS_OF_DELIVERY = new WeakMap<Claims, Set<ClaimInTransaction>[]>();
 const CLEANUP = new FinalizationRegistry<string>((key) => {
-  if (TRANSACTIONS.get(key)?.deref() === undefined) TRANSACTIONS.delete(key);
+  if (LISTS.get(key)?.deref() === undefined) LISTS.delete(key);
 });
 
-function membersOf(first_marker: string): Set<Member> {
-  let members = TRANSACTIONS.get(first_marker)?.deref();
-  if (members === undefined) {
-    members = new Set();
-    TRANSACTIONS.set(first_marker, new WeakRef(members));
-    CLEANUP.register(members, first_marker);
+function listOf(first_marker: string): Set<ClaimInTransaction> {
+  let list = LISTS.get(first_marker)?.deref();
+  if (list === undefined) {
+    list = new Set();
+    LISTS.set(first_marker, new WeakRef(list));
+    CLEANUP.register(list, first_marker);
   }
-  return members;
+  return list;
 }
 
 /** A claim that is running in a transaction, or whose writes wait for its commit. */
-export class Member {
-  /** Whether its statements may alternate with those of another claim, so that no savepoint can separate them. */
-  is_concurrent = false;
-  readonly #call: Call;
-  readonly #members: Set<Member>;
-  readonly #enclosing = enclosing_markers.getStore() ?? [];
-  readonly #nested = new Set<Member>();
-  #loss: PhxQueueError | undefined;
+export class ClaimInTransaction {
+  /** The transaction's id. */
+  readonly xid: string;
+  #position: Position;
+  readonly #claim: Claim;
+  readonly #list: Set<ClaimInTransaction>;
+  readonly #enclosing_markers = enclosing_markers.getStore() ?? [];
+  /** The claims that this one's work has made in the same transaction, at any depth. */
+  readonly #nested = new Set<ClaimInTransaction>();
+  /** Set once the rollback of another claim has undone this one. */
+  #undone_error: PhxQueueError | undefined;
 
-  constructor(call: Call, first_marker: string) {
-    this.#call = call;
-    this.#members = membersOf(first_marker);
-    for (const other of this.#members) {
+  /** Joins the transaction's list. The second argument is the result of the claim's first statement. */
+  constructor(claim: Claim, { outcome, xid, first_marker }: Recorded) {
+    this.xid = xid;
+    this.#position = outcome === 'unrecorded' ? 'later' : 'first';
+    this.#claim = claim;
+    this.#list = listOf(first_marker);
+    for (const other of this.#list) {
       if (!other.#is_running) continue;
-      if (this.#enclosing.includes(other.#call.marker)) other.#nested.add(this);
-      else [this.is_concurrent, other.is_concurrent] = [true, true];
+      if (this.#enclosing_markers.includes(other.#claim.marker)) {
+        other.#nested.add(this);
+      } else {
+        this.#position = 'concurrent';
+        other.#position = 'concurrent';
+      }
     }
-    this.#members.add(this);
-    KEPT.set(call.claims, [this.#members, ...(KEPT.get(call.claims) ?? [])]);
+    this.#list.add(this);
+    LISTS_OF_DELIVERY.set(claim.claims, [this.#list, ...(LISTS_OF_DELIVERY.get(claim.claims) ?? [])]);
+  }
+
+  /** The present position. Another claim can change it at any `await`. */
+  get position(): Position {
+    return this.#position;
   }
 
   get #is_running(): boolean {
-    return this.#call.claims.running.has(this.#call);
+    return this.#claim.claims.running.has(this.#claim);
   }
 
-  /** Calls the claim's work. */
-  run(work: () => unknown): unknown {
-    return enclosing_markers.run([...this.#enclosing, this.#call.marker], work);
+  /** Calls the claim's work in such a way that the claims inside it are recognised as nested. */
+  runWork(work: () => unknown): unknown {
+    return enclosing_markers.run([...this.#enclosing_markers, this.#claim.marker], work);
   }
 
-  /** Throws if another claim has undone this one, or if a nested claim has failed, which the next delivery would skip. */
-  check(): void {
-    if (this.#loss !== undefined) throw this.#loss;
-    for (const each of this.#nested) {
-      const failure = this.#call.claims.failureOf(each.#call);
-      if (failure !== undefined && each.#call.claims === this.#call.claims) throw failure.error;
+  /**
+   * Throws if another claim has undone this one. It also throws if a nested claim of the same delivery has failed, because the
+   * next delivery would skip this claim's work, and so never repeat the nested one.
+   */
+  checkOtherClaims(): void {
+    if (this.#undone_error !== undefined) throw this.#undone_error;
+    for (const nested of this.#nested) {
+      const failure = this.#claim.claims.failureOf(nested.#claim);
+      if (failure !== undefined && this.#hasSameDelivery(nested)) throw failure.error;
     }
   }
 
-  /** Removes a claim that has no writes to lose. */
+  /** Leaves the transaction's list, because the claim has no writes to lose. */
   leave(): void {
-    this.#members.delete(this);
+    this.#list.delete(this);
   }
 
-  /** Removes a failed claim, and prevents the ack of the claims that its rollback has undone. */
-  noteRollback(scope: 'savepoint' | 'transaction', cause: unknown): void {
+  /** Removes this failed claim from the list, and fails the other claims that its rollback has undone. */
+  noteRollback(scope: RollbackScope, cause: unknown): void {
     this.leave();
     const problem = 'another claim has rolled back the transaction of this one: await the claims one at a time';
-    for (const other of scope === 'savepoint' ? this.#nested : this.#members) {
-      // A nested claim of the same message is a part of the work whose error the caller gets.
-      const is_own = this.#nested.has(other) && other.#call.claims === this.#call.claims;
-      if (!this.#members.delete(other) || is_own) continue;
-      other.#loss = new PhxQueueError('rolled_back', problem, { cause });
-      if (!other.#is_running) other.#call.claims.noteFailure(other.#call, other.#loss);
+    for (const other of scope === 'savepoint' ? this.#nested : this.#list) {
+      const was_listed = this.#list.delete(other);
+      // A nested claim of the same delivery is a part of the work whose error the caller gets, so it needs no error of its own.
+      const is_part_of_work = this.#nested.has(other) && this.#hasSameDelivery(other);
+      if (!was_listed || is_part_of_work) continue;
+      other.#undone_error = new PhxQueueError('rolled_back', problem, { cause });
+      if (!other.#is_running) other.#claim.claims.noteFailure(other.#claim, other.#undone_error);
     }
+  }
+
+  #hasSameDelivery(other: ClaimInTransaction): boolean {
+    return other.#claim.claims === this.#claim.claims;
   }
 }

@@ -1,5 +1,6 @@
 /**
- * Watches how the transaction of a claim ends.
+ * Patches the drivers and ORMs to watch how the transaction of a claim ends. A claim without work depends on this, and a claim
+ * with work uses it for what follows the work. The patches use private parts of the libraries, so add no further library.
  *
  * After a failed query, PostgreSQL turns a COMMIT into a ROLLBACK, which `pg` reports as a success. A handler that has
  * caught the query's error would return, and its message would be acknowledged without its writes.
@@ -7,7 +8,9 @@
 import type { EventEmitter } from 'node:events';
 import { PhxQueueError } from '../../sdk/base/errors.js';
 import { IDLE, ignoreError } from '../connections.js';
-import { adapt, driverOf, fieldOf, type Transaction } from '../transactions.js';
+import type { Claim } from '../inbox/claim_arguments.js';
+import type { Recorded } from '../inbox/claim_statements.js';
+import { adapt, fieldOf, type Transaction } from '../transactions.js';
 import { findHiddenClient } from './hidden_client.js';
 import { splitStatements } from './sql_lexer.js';
 
@@ -79,10 +82,26 @@ const LAST_ENDED = new WeakMap<PostgresJsConnection, unknown>();
 const CHECKED = new WeakSet<object>();
 
 /**
+ * Starts to watch the transaction of a claim that has just been recorded. If the claim is new and runs in a step, that step
+ * must not return before the transaction has ended. With `needs_watch`, it resolves to the watch of a new claim.
+ */
+export async function watchClaim(
+  { tx, action }: Claim,
+  recorded: Recorded,
+  needs_watch = false,
+): Promise<Watch | undefined> {
+  // A repeated claim has no writes that a rollback could lose, and an application's test rolls back on purpose.
+  const must_commit = recorded.outcome === 'new' && !recorded.is_in_test;
+  const watch = await watchTransaction(tx, must_commit && (needs_watch || action !== undefined));
+  if (must_commit) action?.transactions.push(watch.isOpen);
+  return must_commit && needs_watch ? watch : undefined;
+}
+
+/**
  * Makes the commit of a transaction fail if it rolls back, where the library needs and allows that. Without
  * `needs_state`, the caller ignores the result, which can save a query.
  */
-export async function watchTransaction(tx: Transaction, needs_state: boolean): Promise<Watch> {
+async function watchTransaction(tx: Transaction, needs_state: boolean): Promise<Watch> {
   const scope: unknown = Reflect.get(tx, PRISMA_SCOPE);
   const prisma_id: unknown = fieldOf(scope, 'txId') ?? Reflect.get(tx, PRISMA_ID);
   if (prisma_id !== undefined) return watchPrisma(tx, prisma_id, scope);
@@ -96,6 +115,16 @@ export async function watchTransaction(tx: Transaction, needs_state: boolean): P
     return { isOpen: () => probe(tx).then(Boolean, () => false) };
   }
   return { isOpen: () => fieldOf(tx, 'invalidated') === false };
+}
+
+/** Resolves to the driver's client beneath a transaction of Knex, TypeORM or Drizzle, and otherwise to `tx` itself. */
+async function driverOf(tx: Transaction): Promise<unknown> {
+  const knex = fieldOf(tx, 'client');
+  const acquire = fieldOf(knex, 'acquireConnection');
+  // In a transaction, this takes no further connection.
+  if (fieldOf(knex, 'transacting') === true && typeof acquire === 'function') return acquire.call(knex);
+  const runner = fieldOf(fieldOf(tx, 'manager') ?? tx, 'queryRunner');
+  return fieldOf(runner, 'databaseConnection') ?? fieldOf(fieldOf(tx, 'session'), 'client') ?? tx;
 }
 
 /** Postgres.js fails a transaction after a caught error by itself. It shows its connection only to a query's hook. */
@@ -193,7 +222,8 @@ function watchPrisma(tx: Transaction, tx_id: unknown, scope: unknown): Watch {
   if (original !== undefined && !WATCHED_ENGINES.has(engine)) {
     WATCHED_ENGINES.set(engine, new Map());
     engine.transaction = async (action, headers, info) => {
-      const [open, id] = [WATCHED_ENGINES.get(engine), fieldOf(info, 'id')];
+      const open = WATCHED_ENGINES.get(engine);
+      const id = fieldOf(info, 'id');
       try {
         const watched = open?.get(id);
         // Prisma rolls back after this error.

@@ -1,4 +1,8 @@
-/** The inbox: a record of handled messages, which commits in the same transaction as the handler's writes. */
+/**
+ * The deprecated `inbox.once`, which wraps a whole handler. For each delivery, it opens a transaction on a pool of `pg`, inserts
+ * the message's rows into the inbox, calls the handler, stores its result and follow-ups, and commits. If the rows exist
+ * already, it skips the handler, and returns the stored result.
+ */
 import type { Pool, PoolClient } from 'pg';
 import { shared } from '../../common/copies.js';
 import { Message } from '../../sdk/api/message.js';
@@ -21,19 +25,15 @@ import {
   checkPool,
   commitAndRead,
   KEEP_MS_MAX,
-  type Queryable,
   rethrowWithRemedy,
   SERIALIZATION_FAILURE,
   toAscii,
 } from '../database.js';
 import { FollowUpSenders } from '../follow_ups/follow_up_senders.js';
 import type { FollowUps } from '../follow_ups/follow_ups.js';
-import { type ClaimOptions, claimMessage } from '../inbox/claim.js';
 import { type Rows, rowsOf } from '../inbox/inbox_rows.js';
 import { CLEANUP_MS, INBOX_KEEP_MS, PARTLY_COMMITTED } from '../schema/claim_functions.js';
-import { install } from '../schema/install.js';
 import { CHUNK_ROWS_MAX } from '../schema/relay_functions.js';
-import type { Transaction } from '../transactions.js';
 import { InboxConnection } from './inbox_connection.js';
 
 /** How often a delivery tries to claim its row, if other deliveries commit or delete it meanwhile. */
@@ -75,13 +75,19 @@ const FINISH = `insert into phxqueue.inbox (message_id, queue, group_name, expir
 const DELETE_OLD = `delete from phxqueue.inbox where ctid = any(array(
   select ctid from phxqueue.inbox where expires_at < now() limit ${CHUNK_ROWS_MAX} for update skip locked)) returning 1`;
 
-/** Handles one message. Its queries on `tx` commit if it returns, and roll back if it throws. */
+/**
+ * Handles one message. Its queries on `tx` commit if it returns, and roll back if it throws.
+ * @deprecated Only `inbox.once` takes such a handler. Use `inbox.claim` with `work`.
+ */
 export type InboxHandler<Body = unknown, Result = unknown> = (
   message: Message<Body>,
   tx: PoolClient,
 ) => Result | Promise<Result>;
 
-/** Options of `inbox.once`. */
+/**
+ * Options of `inbox.once`.
+ * @deprecated Use `inbox.claim` with `work`, which takes `ClaimOptions`.
+ */
 export interface InboxOptions {
   /**
    * How long the inbox remembers a message. It must exceed the time after which a message can return.
@@ -89,49 +95,6 @@ export interface InboxOptions {
    */
   readonly keepMs?: number | undefined;
 }
-
-/** The type of {@link inbox}. */
-export interface Inbox {
-  /** The same function as `outbox.install`. */
-  install(database: Queryable): Promise<void>;
-  /**
-   * Records a message in your open transaction and runs `work`, unless a committed transaction has claimed the message.
-   * It resolves to whether `work` ran, and throws if the writes could not commit with the claim. Make it the whole body
-   * of the transaction, and send follow-ups with `outbox.send` inside `work`. A name tells two pieces of work apart, and
-   * inside a step the claim is that step's.
-   */
-  claim<Body>(
-    tx: Transaction,
-    message: Message<Body>,
-    work: () => unknown,
-    options?: string | ClaimOptions,
-  ): Promise<boolean>;
-  /**
-   * Only records the message. It resolves to false if the message is claimed already: then skip your writes, and still
-   * commit. Prefer the form with `work`, which notices a rollback with every library.
-   */
-  claim<Body>(tx: Transaction, message: Message<Body>, options?: string | ClaimOptions): Promise<boolean>;
-  /**
-   * Wraps a handler for `Queue.work`, so that its writes commit once per message and group. If the message is delivered
-   * again after the commit, the handler is skipped, and the ack gets its stored result. The messages of `sendOnAck`
-   * commit with the writes, and are then sent once, even if the message is cancelled before its ack.
-   */
-  once<Body, Result>(
-    pool: Pool,
-    handler: InboxHandler<Body, Result>,
-    options?: InboxOptions,
-  ): (message: Message<Body>) => Promise<Result>;
-}
-
-/**
- * Makes a handler's writes to PostgreSQL happen once, although a message may be delivered several times.
- *
- * @example
- *     orders.work((message) => prisma.$transaction((tx) =>
- *       inbox.claim(tx, message, () => tx.booking.create({ data: message.body })),
- *     ));
- */
-export const inbox: Inbox = { install, claim: claimMessage, once };
 
 /** What a handler has added to its ack, as the HTTP API takes it. The worker may die between the commit and the ack. */
 interface StoredAck {
@@ -179,7 +142,8 @@ const GUARDED_POOLS = shared('guarded pools', new WeakSet<Pool>());
 
 const INBOX_OPTIONS = new OptionReader<InboxOptions>('inbox', { keepMs: 'number' });
 
-function once<Body, Result>(
+/** Wraps a handler so that its writes commit once for each message. `Inbox.once` has the rules. */
+export function once<Body, Result>(
   pool: Pool,
   handler: InboxHandler<Body, Result>,
   options: InboxOptions = {},
@@ -234,7 +198,8 @@ function once<Body, Result>(
 
 /** A second handler that shares a row looks like a repetition. A program without steps may rely on that. */
 function noteRowUser(lease: Lease, pool: Pool, handler: unknown): void {
-  const [step, users] = [lease.handler.execution?.actions.current, ROW_USERS.get(lease) ?? []];
+  const step = lease.handler.execution?.actions.current;
+  const users = ROW_USERS.get(lease) ?? [];
   if (step === undefined) lease.handler.has_inbox_row = true;
   if (users.some((user) => user.pool === pool && user.step === step && user.handler !== handler)) {
     const problem = 'inbox.once has skipped a second handler of one message: call each in a step of its own';
