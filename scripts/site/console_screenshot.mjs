@@ -1,5 +1,5 @@
 // Regenerates docs/console.png: runs three nodes with two minutes of traffic, and photographs the console's overview.
-// Usage, after `npm run build`: node scripts/docs/console_screenshot.mjs
+// Usage, after `npm run build`: node scripts/site/console_screenshot.mjs
 import { statSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
