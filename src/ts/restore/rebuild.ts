@@ -10,9 +10,9 @@ import { encodeLevelRecord, LeveledStateMachine } from '../paxos/features/levels
 import { replicaSetOf } from '../protocol/cluster_map.js';
 import { CATALOG_STORE } from '../protocol/store_list.js';
 import { AfterGapMachine } from '../store/backup/after_gap.js';
-import { RestoreMarker } from '../store/backup/hold.js';
 import { type PausedList, RestorePause } from '../store/backup/pause.js';
 import { StoreRenewal } from '../store/backup/renewal.js';
+import { RestoreMarker } from '../store/backup/restore_marker.js';
 import { TwoCutMachine } from '../store/backup/two_cuts.js';
 import type { GroupState } from '../store/state/group_state.js';
 import { StoreStateMachine } from '../store/state/state_machine.js';

@@ -20,7 +20,7 @@ import { settingsOf } from '../../../src/ts/protocol/queues/settings.js';
 import { Connector } from '../../../src/ts/sdk/transport/connector.js';
 import { blankEntry } from '../../../src/ts/store/named/master/catalog/directory.js';
 import { checkRequestSize } from '../../../src/ts/store/named/master/methods/request_size.js';
-import { PushClaims } from '../../../src/ts/store/named/master/push/claims.js';
+import { PushClaims } from '../../../src/ts/store/named/master/push/assignments.js';
 import { setPush } from '../../../src/ts/store/named/master/push/settings_change.js';
 import { backoffMs } from '../../../src/ts/store/named/replicated/leases/settle.js';
 import { like } from '../../support/like.js';

@@ -8,7 +8,7 @@
  * the commands' timestamps, so that all replicas agree.
  *
  * Below feature level 3, the least recently seen producers are evicted, and their resent items are appended again. The
- * first command that names an owner switches to shares (sequence_shares.ts): a producer is then evicted only to make
+ * first command that names an owner switches to shares (sequence_quotas.ts): a producer is then evicted only to make
  * room, and `isForgotten` tells when an item may be a duplicate of an evicted one.
  *
  * The snapshot section "sequences" lists the least recently seen producer first:
@@ -27,7 +27,7 @@ import type { AddSequences, SequenceRun } from '../../protocol/add_sequences.js'
 import { CURSOR_NONE } from './cursor.js';
 import { cursorIn, OpenSequences } from './open_sequences.js';
 import { SectionReader, SectionWriter } from './sections.js';
-import { type ProducerState, SequenceShares } from './sequence_shares.js';
+import { type ProducerState, SequenceShares } from './sequence_quotas.js';
 
 /** Bounds on the deduplication state of one Paxos group. */
 export interface SequenceLimits {

@@ -3,8 +3,8 @@
 import { FEATURE_LEVEL_MAX } from '../../../../src/ts/common/queue_api/feature_levels.js';
 import { sleep } from '../../../../src/ts/common/time/environment.js';
 import { commandsIn } from '../../../../src/ts/paxos/driver/recovery.js';
-import { RestoreMarker } from '../../../../src/ts/store/backup/hold.js';
 import { StoreRenewal } from '../../../../src/ts/store/backup/renewal.js';
+import { RestoreMarker } from '../../../../src/ts/store/backup/restore_marker.js';
 import { TwoCutMachine } from '../../../../src/ts/store/backup/two_cuts.js';
 import type { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
 import type { VirtualStore } from '../../../support/virtual_store.js';

@@ -1,8 +1,8 @@
 /** What a held store does and leaves undone, and how its hold ends. */
 import test from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
-import { RestoreMarker } from '../../../../src/ts/store/backup/hold.js';
 import { RestorePause } from '../../../../src/ts/store/backup/pause.js';
+import { RestoreMarker } from '../../../../src/ts/store/backup/restore_marker.js';
 import { targetOf } from '../../../../src/ts/store/named/context.js';
 import { MASTER_LIMITS } from '../../../../src/ts/store/named/master/limits.js';
 import { NamedQueues } from '../../../../src/ts/store/named/named_queues.js';

@@ -16,8 +16,8 @@ import { print, printable, printError, printFields, printResult, withProgress } 
 import type { TlsFlags } from '../tls_flags.js';
 import { integerParser, parseBytes } from '../values.js';
 import { parseDataFolder } from '../variables.js';
+import { holdOption, printHeld } from './restore_hold.js';
 import { pausedOption, printPaused } from './resume.js';
-import { holdOption, printHeld } from './resume_hold.js';
 
 /** A backup starts again if the replica that it reads from, or the node that it streams through, fails. */
 const RESTARTS_MAX = 2;

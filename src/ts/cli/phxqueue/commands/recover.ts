@@ -6,8 +6,8 @@ import type { Target } from '../../../restore/target.js';
 import { addCommand } from '../command.js';
 import { print, printable, printFields, printResult, printTable, withProgress } from '../output.js';
 import { parseDataFolder } from '../variables.js';
+import { holdOption, printHeld } from './restore_hold.js';
 import { pausedOption, printPaused } from './resume.js';
-import { holdOption, printHeld } from './resume_hold.js';
 
 interface Flags {
   readonly data?: string;

@@ -11,7 +11,7 @@ import { addClientCommand, findCommand } from '../command.js';
 import { readOptionFile } from '../input.js';
 import { print, printable, printError, printResult, printWarning, withProgress } from '../output.js';
 import { collect, parseDurationOption } from '../values.js';
-import { type ResumeHoldOptions, resumeHold, WAIT_DEFAULT_MS } from './resume_hold.js';
+import { type ResumeHoldOptions, resumeHold, WAIT_DEFAULT_MS } from './restore_hold.js';
 
 /** The part of a queue's path under which each kind is resumed. */
 const FOLDERS = { pushes: 'groups', schedules: 'schedules' } as const;

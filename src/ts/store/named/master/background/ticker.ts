@@ -1,7 +1,7 @@
 import { allEnded } from '../../../../common/promises/all_ended.js';
 import { hasReason } from '../../../../protocol/queues/errors.js';
 import { type QueueContext, targetOf } from '../../context.js';
-import { FULL_DISK_SHARE, type HistoryShare, historyShares } from '../../memory/history_shares.js';
+import { FULL_DISK_SHARE, type HistoryShare, historyShares } from '../../memory/history_quotas.js';
 import type { Times } from '../../replicated/leases/command.js';
 import { historyBytes } from '../../replicated/leases/history.js';
 import type { Partition } from '../../replicated/leases/partition.js';

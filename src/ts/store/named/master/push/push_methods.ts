@@ -24,7 +24,7 @@ import type { Handlers } from '../../service.js';
 import { type CatalogMaster, queueNotFound, requireQueue } from '../background/catalog_master.js';
 import { findGroup } from '../catalog/changes.js';
 import type { Directory } from '../catalog/directory.js';
-import { PushClaims } from './claims.js';
+import { PushClaims } from './assignments.js';
 import { changeDigestOf, setPush } from './settings_change.js';
 
 /** The most ports that a gateway may report. */

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { fairShare, historyShares } from '../../../../src/ts/store/named/memory/history_shares.js';
+import { fairShare, historyShares } from '../../../../src/ts/store/named/memory/history_quotas.js';
 import { HISTORY_SHARE } from '../../../../src/ts/store/named/memory/memory_budget.js';
 import { historyBytes, historySum } from '../../../../src/ts/store/named/replicated/leases/history.js';
 import { SEND_STATE_BYTES_MAX } from '../../../../src/ts/store/named/replicated/leases/limits.js';
