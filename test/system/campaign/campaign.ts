@@ -41,6 +41,7 @@ export interface Options extends Amounts {
   readonly kinds: readonly string[] | undefined;
   readonly upgradeFrom: string | undefined;
   readonly program: string | undefined;
+  readonly releasedWorkers: readonly string[] | undefined;
   readonly skipSyncs: boolean;
 }
 
@@ -76,7 +77,7 @@ export async function runCampaign(options: Options, findings: Findings, progress
   const { context, proxies, client } = await connectClients(cluster, workloads, random, findings, endings);
   for (const { name, create } of workloads) loads.push(new Load(name, await create(context), findings));
   const queues = (await client.listQueues()).map(({ name }) => name);
-  const workers = short ? [] : await startWorkers(context, cluster, queues, findings);
+  const workers = short ? [] : await startWorkers(context, cluster, queues, findings, options.releasedWorkers);
   for (const worker of workers) endings.push(() => worker.kill());
   const traffic = new Traffic(client, cluster.stores, options, findings);
   progress.traffic = traffic;

@@ -22,9 +22,10 @@ export const IGNORED_LEASE: Mutant = {
 };
 
 /** Declares a test, or a skipped one whose title says what this machine lacks. */
-export function campaignTest(title: string, body: (t: ExecutionContext) => Promise<void>): void {
-  if (SKIP_REASON === undefined) test.serial(title, body);
-  else test.skip(`${title}: ${SKIP_REASON}`, body);
+export function campaignTest(title: string, body: (t: ExecutionContext) => Promise<unknown>): void {
+  const run = async (t: ExecutionContext): Promise<void> => void (await body(t));
+  if (SKIP_REASON === undefined) test.serial(title, run);
+  else test.skip(`${title}: ${SKIP_REASON}`, run);
 }
 
 /** Runs a campaign in a child process, and returns its report. */

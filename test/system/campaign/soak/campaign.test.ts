@@ -8,6 +8,7 @@ import { releaseBuild } from '../../../compat/release_build.js';
 import { scratchFolder } from '../../../support/folders.js';
 import { copyProject } from '../../../support/mutants.js';
 import { campaign, campaignTest, IGNORED_LEASE, TIMEOUT_MS } from '../campaign_setup.js';
+import type { Report } from '../run.js';
 
 const FAULTS = process.env['PHXQUEUE_TEST_FAULTS'] ?? '100';
 const LOSS = /probe.* is (?:lost|missing)/;
@@ -19,11 +20,12 @@ async function violations(t: ExecutionContext, args: readonly string[]): Promise
   return (await campaign(t, [...ONLY_PROBE, ...args], { TMPDIR: scratchFolder(t) })).violations.join('\n');
 }
 
-async function assertClean(t: ExecutionContext, args: readonly string[]): Promise<void> {
+async function assertClean(t: ExecutionContext, args: readonly string[]): Promise<Report> {
   const report = await campaign(t, ['--faults', FAULTS, ...args]);
   t.log(JSON.stringify(report, null, 1));
   t.deepEqual(report.violations, []);
   t.deepEqual(report.logged_errors, []);
+  return report;
 }
 
 // The long campaign has parts, because two cores cannot carry all workloads at once.
@@ -37,6 +39,14 @@ campaignTest(`one store keeps its guarantees through an upgrade and ${FAULTS} fa
 campaignTest(`orders, deduplication and delays keep their guarantees through ${FAULTS} faults`, (t) =>
   assertClean(t, ['--one-store', '--workloads', 'orders', 'dedup', 'delays']),
 );
+
+campaignTest(`workers of three releases in one group keep the guarantees through ${FAULTS} faults`, async (t) => {
+  t.timeout(TIMEOUT_MS);
+  const checkouts = [await releaseBuild('0.6.0'), await releaseBuild('0.7.0')];
+  const args = ['--one-store', '--workloads', 'orders', 'dedup', 'priorities', '--released-workers', ...checkouts];
+  const { effects } = await assertClean(t, args);
+  for (const worker of ['0.6.0', '0.7.0', 'stream']) t.truthy(effects[`messages handled by worker-${worker}`], worker);
+});
 
 campaignTest(`moves, backups, the outbox and Python keep their guarantees through ${FAULTS} faults`, (t) => {
   const optional = [...(POSTGRES === undefined ? [] : ['payments']), ...(HAS_PYTHON ? ['python_sends'] : [])];

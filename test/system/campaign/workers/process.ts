@@ -1,4 +1,6 @@
 /** Runs the worker programs, and watches their exits. */
+import { readFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { buildGo } from '../../../../harness/go.js';
 import { HAS_PYTHON, PYTHON } from '../../../../harness/python.js';
@@ -44,8 +46,12 @@ export class WorkerProcess {
   async kill(): Promise<void> {
     if (this.#run === undefined) return;
     this.signal('SIGKILL');
-    const { child, stderr } = await this.#run.ended();
+    const { child, stdout, stderr } = await this.#run.ended();
     this.#run = undefined;
+    const { effects } = this.#findings;
+    const effect = `messages handled by ${this.#name}`;
+    const handled = stdout.match(/^handled$/gm)?.length ?? 0;
+    if (handled > 0) effects[effect] = (effects[effect] ?? 0) + handled;
     this.#findings.save(this.#name, stderr);
     if (child.signalCode !== 'SIGKILL') this.#findings.report(this.#name, `exited by itself:\n${stderr}`);
   }
@@ -53,13 +59,15 @@ export class WorkerProcess {
 
 /**
  * Starts a Node.js worker for each transport, a Python worker if Python is installed, and two Go workers if their
- * workload runs. Only one of the Go workers uses the proxies.
+ * workload runs. Only one of the Go workers uses the proxies. Each of `checkouts` adds a worker on the stream that has
+ * the SDK of that release.
  */
 export async function startWorkers(
   context: Context,
   { nodes }: Cluster,
   queues: readonly string[],
   findings: Findings,
+  checkouts: readonly string[] = [],
 ): Promise<WorkerProcess[]> {
   const { credentials, deliveries, postgres_url } = context;
   const shared = [deliveries.path, queues.join()];
@@ -71,6 +79,11 @@ export async function startWorkers(
     const args = [NODE_WORKER, urlsFrom(at + 1), ...shared, transport, postgres_url];
     return new WorkerProcess(`worker-${transport}`, process.execPath, args, env, findings);
   });
+  for (const [at, checkout] of checkouts.entries()) {
+    const { version } = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8'));
+    const args = [NODE_WORKER, urlsFrom(at), ...shared, 'stream', '', resolve(checkout)];
+    workers.push(new WorkerProcess(`worker-${version}`, process.execPath, args, env, findings));
+  }
   if (HAS_PYTHON)
     workers.push(new WorkerProcess('worker-python', PYTHON, [PYTHON_WORKER, urlsFrom(2), ...shared], env, findings));
   if (queues.includes('parcels')) {

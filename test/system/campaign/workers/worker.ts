@@ -1,11 +1,15 @@
-/** The Node.js worker program: `worker.js URLS DELIVERIES QUEUES TRANSPORT POSTGRES_URL`. It serves the listed queues. */
+/**
+ * The Node.js worker program: `worker.js URLS DELIVERIES QUEUES TRANSPORT POSTGRES_URL [CHECKOUT]`. It serves the listed
+ * queues, with the SDK of the built checkout if there is one, and prints a line for each message that it has handled.
+ */
 
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { connect, type Message, type MessageHandler, type WorkOptions } from '../../../../src/ts/client.js';
+import type { Message, MessageHandler, WorkOptions } from '../../../../src/ts/client.js';
 import { Deliveries } from '../deliveries.js';
 import { OMITTED } from '../readback.js';
 import { stretched } from '../slowdown.js';
@@ -15,7 +19,10 @@ const WORK_MS = 100;
 const FAILOVER_MS = 2_500;
 
 process.stdin.resume().once('end', () => process.exit());
-const [urls = '', path = '', queues = '', transport, postgres_url] = process.argv.slice(2);
+const [urls = '', path = '', queues = '', transport, postgres_url, checkout] = process.argv.slice(2);
+const { connect }: typeof import('../../../../src/ts/client.js') = await (checkout === undefined
+  ? import('../../../../src/ts/client.js')
+  : import(join(checkout, 'dist/src/ts/client.js')));
 const client = await connect(urls.split(','), {
   transport: transport === 'http' ? 'http' : 'stream',
   apiKey: process.env['PHXQUEUE_API_KEY'],
@@ -33,6 +40,7 @@ function work(queue: string, handler: MessageHandler<string>, options: WorkOptio
   const recording: MessageHandler<string> = async (message) => {
     const result = await handler(message);
     if (result !== undefined) deliveries.recordResult(queue, message.id, result);
+    console.log('handled');
     return result;
   };
   client.queue<string>(queue).work(recording, { concurrency: 4, onError, ...options });
