@@ -131,3 +131,14 @@ export class Connector {
     return this.#parsed?.context;
   }
 }
+
+/** The server at the other end of a stream. In `stream.ts`, it would make the published declarations depend on `ws`. */
+export interface StreamTarget {
+  /** The URL without a trailing slash. */
+  readonly url: string;
+  readonly connector: Connector;
+  readonly is_required: boolean;
+  readonly failover_ms: number;
+  /** Gets the leader that a relayed reply names. Returns whether the queue's next call may go to that node. */
+  readonly onRelayed: (queue: string, leader: string) => boolean;
+}
