@@ -39,7 +39,7 @@ test('a restarted replica restores its keys, versions and time from a checkpoint
       listen_host: HOST,
       core: DEFAULT_CORE_OPTIONS,
       replicas: [{ id: 1, host: HOST, paxos_port }],
-      checkpoints: { instances_min: 1, bytes_min: 1, held_instances_max: 0, held_bytes_max: 0 },
+      checkpoints: { instances_min: 1, bytes_min: 1, retained_instances_max: 0, retained_bytes_max: 0 },
       propose_timeout_ms: 20_000,
       logger: SILENT_LOGGER,
       onFailure: (error) => failures.push(error),

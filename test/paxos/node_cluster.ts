@@ -76,7 +76,7 @@ export class Cluster {
   groups = 2;
   core = DEFAULT_CORE_OPTIONS;
   /** Checkpoints after every instance, and retains nothing for lagging replicas. */
-  checkpoints = { instances_min: 1, bytes_min: 1, held_instances_max: 0, held_bytes_max: 0 };
+  checkpoints = { instances_min: 1, bytes_min: 1, retained_instances_max: 0, retained_bytes_max: 0 };
   /** Size of a log segment, or null for the default. */
   segment_bytes: number | null = null;
   limits = DEFAULT_LIMITS;

@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { assert } from '../../src/ts/errors.js';
-import { claimFolder, type Identity, logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
+import { bindFolder, type Identity, logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
 import { segmentName } from '../../src/ts/wal/format/format.js';
 import { openLog } from '../../src/ts/wal/open.js';
@@ -11,7 +11,7 @@ const SEGMENT_BYTES = 256 * 1024;
 
 /** Opens the log of a data folder, which is created if it is missing, and closes it after `use`. */
 export async function withLog<T>(folder: string, identity: Identity, use: (log: LogEngine) => Promise<T>): Promise<T> {
-  await claimFolder(folder, identity);
+  await bindFolder(folder, identity);
   const options = { folder: join(folder, 'log'), identity: logIdentity(identity), segment_bytes: SEGMENT_BYTES };
   const log = await openLog({ engine: 'portable', sync: false, ...options });
   return use(log).finally(() => log.close());

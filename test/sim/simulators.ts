@@ -87,7 +87,7 @@ const BATCHED_SCENARIO: Scenario = {
   adjustPlan: (plan) => ({
     ...plan,
     core: { ...plan.core, apply_batch_max: 32 },
-    limits: { ...plan.limits, held_bytes_max: 16_384 },
+    limits: { ...plan.limits, deferred_bytes_max: 16_384 },
   }),
 };
 

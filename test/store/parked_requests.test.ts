@@ -9,7 +9,7 @@ import { addBody, testItem } from './requests.js';
 import { StoreCluster } from './store_fixture.js';
 
 const TRANSFERS = 6;
-/** A stall may outlast the time for which a request is held, and spoil one transfer. */
+/** A stall may outlast the time for which a request is parked, and spoil one transfer. */
 const SPOILED_MAX = 1;
 
 test('a client that makes one attempt for each replica, without pauses, is served during transfers', async (t) => {
@@ -46,5 +46,5 @@ test('a client that makes one attempt for each replica, without pauses, is serve
     await Promise.all(senders);
   }
   t.true(spoiled.size <= SPOILED_MAX, `Adds failed during ${spoiled.size} transfers`);
-  t.is((await caller.getAll(0)).items.length, stored, 'a held Add is stored once');
+  t.is((await caller.getAll(0)).items.length, stored, 'a parked Add is stored once');
 });

@@ -84,7 +84,7 @@ export class Replicas {
       log,
       stateMachine: machine,
       core: DEFAULT_CORE_OPTIONS,
-      checkpoints: { instances_min: 1, bytes_min: 1, held_instances_max: 0, held_bytes_max: 0 },
+      checkpoints: { instances_min: 1, bytes_min: 1, retained_instances_max: 0, retained_bytes_max: 0 },
       propose_timeout_ms: 20_000,
       logger: lineLogger((_level, line) => this.lines.push(`${id} ${line}`)),
       // Small limits split each transfer into several messages.
@@ -92,7 +92,7 @@ export class Replicas {
         value_cache_bytes_max: 100_000,
         learn_bytes_max: 10_000,
         part_bytes_max: 500,
-        held_bytes_max: 16_384,
+        deferred_bytes_max: 16_384,
         batch_bytes_max: 1_000_000,
       },
       runtime: {

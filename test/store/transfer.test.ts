@@ -73,7 +73,7 @@ test('an empty replica receives a checkpoint and its entries, and reaches the sa
     groups: 1,
     isSuspended: () => false,
     // The `held_*` options limit the log entries that are kept only for lagging replicas.
-    options: { instances_min: 1, bytes_min: 1, held_instances_max: 3, held_bytes_max: 2 ** 40 },
+    options: { instances_min: 1, bytes_min: 1, retained_instances_max: 3, retained_bytes_max: 2 ** 40 },
     // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
     group: () => ({ applied_through: INSTANCES, chain: 0, configurations: [INITIAL_CONFIGURATION] }),
   });

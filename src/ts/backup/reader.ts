@@ -16,8 +16,8 @@ import {
 /** How far a backup has been read. */
 export interface Progress {
   readonly bytes: number;
-  /** The share of the Paxos instances, from 0 to 1. The size of the file is not known before its end. */
-  readonly share: number;
+  /** The fraction of the Paxos instances, from 0 to 1. The size of the file is not known before its end. */
+  readonly fraction: number;
 }
 
 /**
@@ -106,7 +106,7 @@ export class BackupReader {
     }
     if (head[0] !== kind) throw this.#damaged('a frame is out of place');
     const { read, total } = this.#instances;
-    this.#onProgress?.({ bytes: this.#bytes, share: read / Math.max(1, total) });
+    this.#onProgress?.({ bytes: this.#bytes, fraction: read / Math.max(1, total) });
     return payload;
   }
 

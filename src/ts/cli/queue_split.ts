@@ -22,8 +22,8 @@ export function unevenSplitWarnings(files: TopicFiles): string[] {
       (each) => assigned.get(each)?.filter((queue) => queue.consumer_group_id === group).length ?? 0,
     );
     const total = counts.reduce((sum, count) => sum + count, 0);
-    const shares = members.map(({ scale }) => (total * scale) / ringPoints(members));
-    if (!counts.some((count, i) => isUneven(count, shares[i] ?? 0))) return [];
+    const expected_counts = members.map(({ scale }) => (total * scale) / ringPoints(members));
+    if (!counts.some((count, i) => isUneven(count, expected_counts[i] ?? 0))) return [];
     const split = members.map(
       ({ addr, scale }, i) => `${formatAddress(addr.ip, addr.port)} (scale ${scale}) gets ${counts[i]}`,
     );
@@ -44,13 +44,13 @@ export function assignedQueuesMax(files: TopicFiles, own: ConsumerConfig): numbe
 }
 
 /**
- * Compares a consumer's number of queues with `share`, the number that would be proportional to its scale. The count is
- * uneven if it is 0 although `share` is at least 1, or if it differs from `share` both by a factor of 2 and by at least
- * 2 queues.
+ * Compares a consumer's number of queues with `expected`, the number that would be proportional to its scale. The count
+ * is uneven if it is 0 although `expected` is at least 1, or if it differs from `expected` both by a factor of 2 and by
+ * at least 2 queues.
  */
-function isUneven(count: number, share: number): boolean {
-  if (count === 0 && share >= 1) return true;
-  return Math.abs(count - share) >= 2 && (count <= share / 2 || count >= share * 2);
+function isUneven(count: number, expected: number): boolean {
+  if (count === 0 && expected >= 1) return true;
+  return Math.abs(count - expected) >= 2 && (count <= expected / 2 || count >= expected * 2);
 }
 
 function ringPoints(consumers: readonly ConsumerConfig[]): number {

@@ -97,7 +97,7 @@ export class Consumer {
   #files: TopicFiles;
   #queues: readonly AssignedQueue[];
   /** The queues of each worker. Empty without workers. */
-  #shares: readonly (readonly AssignedQueue[])[] = [];
+  #assignments: readonly (readonly AssignedQueue[])[] = [];
   readonly #logger: Logger;
   readonly #stats = new StatsCollector();
   #runner: Runner | undefined;
@@ -131,7 +131,7 @@ export class Consumer {
     this.#weights = new DynamicWeights({
       own: own.addr,
       files: () => this.#files,
-      load: () => ({ cpu: machine.percent(), proc_used_ratio: busyPercent(this.progress, this.#shares) }),
+      load: () => ({ cpu: machine.percent(), proc_used_ratio: busyPercent(this.progress, this.#assignments) }),
       isWanted: () => this.#wantsWeights(),
       schedulers: new MasterClient(this.#client),
       onChange: () => this.#reassign('scheduler'),
@@ -289,7 +289,7 @@ export class Consumer {
     const serving = this.#serving();
     const { deadline_ms, grace_ms } = serving.handler_limits;
     const { silence_ms = SILENCE_MS } = this.#options;
-    this.#shares = spreadQueues(this.#queues, this.#options.nproc ?? 1);
+    this.#assignments = spreadQueues(this.#queues, this.#options.nproc ?? 1);
     const pool = new WorkerPool(
       {
         entry: new URL('./workers/worker.js', import.meta.url),
@@ -304,7 +304,7 @@ export class Consumer {
         logger: this.#logger,
         onStats: (report) => this.#stats.add(report),
       },
-      this.#shares,
+      this.#assignments,
       [...this.#config.texts],
     );
     return { kind: 'workers', pool };
@@ -378,8 +378,8 @@ export class Consumer {
   #serveAssigned(): void {
     consumer_events.assign.publish({ queues: this.#queues });
     if (this.#runner?.kind === 'in_process') this.#runner.runtime.use(this.#files, this.#queues);
-    this.#shares = respreadQueues(this.#queues, this.#shares);
-    if (this.#runner?.kind === 'workers') this.#runner.pool.assign(this.#shares, [...this.#config.texts]);
+    this.#assignments = respreadQueues(this.#queues, this.#assignments);
+    if (this.#runner?.kind === 'workers') this.#runner.pool.assign(this.#assignments, [...this.#config.texts]);
   }
 
   async #stop(): Promise<void> {

@@ -15,7 +15,7 @@ export const BODY_BYTES_MAX = VALUE_BYTES_MAX + 64 * 1024;
  */
 export const STATE_BYTES_MAX = 144 * 1024 * 1024;
 /** Bytes of log that a server retains for lagging replicas, across all its Paxos groups. */
-const HELD_BYTES_MAX = 128 * 1024 * 1024;
+const RETAINED_BYTES_MAX = 128 * 1024 * 1024;
 
 /** Returns the Paxos core options of a lock server. */
 export function coreOptions(topic: Topic, groups: number): CoreOptions {
@@ -30,7 +30,7 @@ export function coreOptions(topic: Topic, groups: number): CoreOptions {
 export function checkpointOptions(topic: Topic, groups: number): CheckpointOptions {
   return {
     ...DEFAULT_CHECKPOINT_OPTIONS,
-    held_instances_max: Math.max(0, topic.lock_paxos_nr_hold_log),
-    held_bytes_max: HELD_BYTES_MAX / groups,
+    retained_instances_max: Math.max(0, topic.lock_paxos_nr_hold_log),
+    retained_bytes_max: RETAINED_BYTES_MAX / groups,
   };
 }

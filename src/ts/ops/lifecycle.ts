@@ -111,8 +111,8 @@ class ServerProcess<Conf extends LifecycleConf> {
       const conf = this.#program.loadConf(this.#args.conf, (line) => warnings.push(line));
       const level = this.#args.level ?? conf.log.level;
       const log = await openLogger({ ...conf.log, level, program: name });
-      this.#pid_file = PidFile.claim(join(conf.log.dir, `${name}.pid`), name, this.#args.conf);
-      // Set `#log` only after the pid file is claimed. If the same server is already running, the claim throws, and
+      this.#pid_file = PidFile.acquire(join(conf.log.dir, `${name}.pid`), name, this.#args.conf);
+      // Set `#log` only after the pid file is acquired. If the same server is already running, `acquire` throws, and
       // `#fail` must not write that error to the running server's log.
       this.#log = log;
       const { logger } = log;

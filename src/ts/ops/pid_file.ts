@@ -37,7 +37,7 @@ export class PidFile {
    * Writes the file. Throws PhxError CONFIG if the file names a running server of that program with that configuration
    * file. A stale file is replaced.
    */
-  static claim(path: string, program: string, conf: string): PidFile {
+  static acquire(path: string, program: string, conf: string): PidFile {
     const other = readPid(path);
     if (other !== null && isServer(other, path, program, conf)) {
       const message = `${program} is already running as process ${other} (${path}); stop it first: kill ${other}`;

@@ -24,7 +24,7 @@ export interface NodeLimits {
   /** Size of one batch of log records. A batch, including record headers, must fit into a segment. */
   readonly batch_bytes_max: number;
   /** Total size of the values that may wait for a follower which the majority does not need. With 0, none waits. */
-  readonly held_bytes_max: number;
+  readonly deferred_bytes_max: number;
 }
 
 /** The limits that servers use. Tests and the simulator pass smaller ones. */
@@ -36,7 +36,7 @@ export const DEFAULT_LIMITS: NodeLimits = {
   part_bytes_max: PART_BYTES,
   batch_bytes_max: BATCH_BYTES_MAX,
   // A larger batch would save nothing more.
-  held_bytes_max: 16 * 1024,
+  deferred_bytes_max: 16 * 1024,
 };
 
 /** Options of `PaxosNode.start`. */

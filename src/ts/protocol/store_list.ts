@@ -24,7 +24,7 @@ export const SITE_RULE = 'must have 1 to 63 characters from A-Z, a-z, 0-9, ".", 
 
 /** The settings of a store that an operator can change. */
 export interface StoreSettings {
-  /** The store's share of new partitions, relative to the other stores. */
+  /** The store's weight for new partitions, relative to the other stores. */
   readonly weight: number;
   /** The site whose nodes should lead the store's Paxos groups. Empty for none. */
   readonly preferred_site: string;

@@ -6,7 +6,7 @@ import { lowerBound } from '../common/binary_search.js';
 import type { Logger } from '../common/diagnostics/logger.js';
 import { PhxError } from '../errors.js';
 import { isCount } from '../paxos/bootstrap/node_report.js';
-import type { LogHold } from '../paxos/checkpoint/store.js';
+import type { LogPin } from '../paxos/checkpoint/store.js';
 import type { PaxosNode } from '../paxos/node.js';
 import { entryOf } from '../paxos/storage/records.js';
 import {
@@ -38,8 +38,8 @@ export interface BackupSource {
 
 type NamedCluster = ClusterId & { readonly name: string };
 
-interface HeldGroup {
-  readonly hold: LogHold;
+interface PinnedGroup {
+  readonly pin: LogPin;
   /** The snapshot, followed by the retention record. */
   parts: readonly Uint8Array[];
   /** The offset at which each part ends. A large state has too many parts to add up their sizes for each page. */
@@ -49,7 +49,7 @@ interface HeldGroup {
 interface OpenSession {
   readonly opened_ms: number;
   used_ms: number;
-  readonly groups: Map<number, HeldGroup>;
+  readonly groups: Map<number, PinnedGroup>;
 }
 
 /** Serves the backups that are being taken from this replica. */
@@ -79,7 +79,7 @@ export class BackupSessions {
     }
   }
 
-  /** Ends the sessions that must no longer hold the log. Call it periodically. */
+  /** Ends the sessions that must no longer pin the log. Call it periodically. */
   expire({ log }: BackupSource): void {
     const now_ms = this.#now_ms();
     for (const [id, { opened_ms, used_ms }] of this.#sessions) {
@@ -100,18 +100,18 @@ export class BackupSessions {
     session.used_ms = this.#now_ms();
     if (request.step === 'close') this.#close(request.session);
     if (request.step === 'close' || request.step === 'keep') return NO_BYTES;
-    const held = 'group' in request ? session.groups.get(request.group) : undefined;
+    const pinned = 'group' in request ? session.groups.get(request.group) : undefined;
     switch (request.step) {
       case 'release':
-        held?.hold.release();
+        pinned?.pin.release();
         session.groups.delete(request.group);
         return NO_BYTES;
       case 'state':
-        check(held !== undefined && isCount(request.offset), 'the group or the offset is invalid');
-        return pageOf(held, request.offset);
+        check(pinned !== undefined && isCount(request.offset), 'the group or the offset is invalid');
+        return pageOf(pinned, request.offset);
       case 'values':
-        check(held !== undefined && isCount(request.from) && isCount(request.through), 'the range is invalid');
-        return readValues(source, held.hold, request.from, request.through);
+        check(pinned !== undefined && isCount(request.from) && isCount(request.through), 'the range is invalid');
+        return readValues(source, pinned.pin, request.from, request.through);
       default:
         throw new PhxError('UNSUPPORTED', 'the step is unknown');
     }
@@ -129,12 +129,12 @@ export class BackupSessions {
         check(this.#sessions.has(id), 'the replica has ended the backup');
         const capture = node.capture(group);
         check(capture !== null, 'the replica is catching up');
-        const { instance, chain, first_needed, retention, hold } = capture;
-        const held: HeldGroup = { hold, parts: [], ends: [] };
-        session.groups.set(group, held);
+        const { instance, chain, first_needed, retention, pin } = capture;
+        const pinned: PinnedGroup = { pin, parts: [], ends: [] };
+        session.groups.set(group, pinned);
         const state = await capture.state;
-        held.parts = [...state, ...retention];
-        for (const { length } of held.parts) held.ends.push((held.ends.at(-1) ?? 0) + length);
+        pinned.parts = [...state, ...retention];
+        for (const { length } of pinned.parts) pinned.ends.push((pinned.ends.at(-1) ?? 0) + length);
         const sizes = { state_bytes: sizeOf(state), retention_bytes: sizeOf(retention) };
         groups.push({ first_cut: { instance, chain }, first_needed, ...sizes });
         await nextTurn();
@@ -150,7 +150,7 @@ export class BackupSessions {
   #close(id: string): void {
     const groups = this.#sessions.get(id)?.groups.values() ?? [];
     this.#sessions.delete(id);
-    for (const { hold } of groups) hold.release();
+    for (const { pin } of groups) pin.release();
   }
 }
 
@@ -166,18 +166,18 @@ function positionsOf({ node }: BackupSource): Positions {
   return { is_ready, groups };
 }
 
-async function readValues({ node, log }: BackupSource, hold: LogHold, from: number, through: number): Promise<Buffer> {
-  check(from >= hold.from, 'the range is invalid');
-  const last = Math.min(through, node.appliedThrough(hold.group));
+async function readValues({ node, log }: BackupSource, pin: LogPin, from: number, through: number): Promise<Buffer> {
+  check(from >= pin.from, 'the range is invalid');
+  const last = Math.min(through, node.appliedThrough(pin.group));
   if (from > last) return encodeValues([]);
-  const entries = await log.readRange(hold.group, from, last, PAGE_BYTES);
+  const entries = await log.readRange(pin.group, from, last, PAGE_BYTES);
   // A replica that has installed a peer's checkpoint meanwhile lacks the entries before it.
   const is_complete = entries.length > 0 && entries.every(({ instance }, index) => instance === from + index);
   check(is_complete, 'the replica fell behind and skipped a part of the log');
   return encodeValues(entries.map(({ instance, body }) => entryOf(instance, body).value));
 }
 
-function pageOf({ parts, ends }: HeldGroup, offset: number): Buffer {
+function pageOf({ parts, ends }: PinnedGroup, offset: number): Buffer {
   const partAt = (byte: number): number => lowerBound(0, ends.length, (index) => (ends[index] ?? 0) <= byte);
   const first = partAt(offset);
   const slices = parts.slice(first, partAt(offset + PAGE_BYTES) + 1).map((part, index) => {

@@ -16,7 +16,7 @@ import { type ReplicaConf, sharesPort } from '../config/server/server_conf.js';
 import { errorStack, ignoreFailure, isCorruption, PhxError } from '../errors.js';
 import { AdminServer, type Condition } from '../ops/admin.js';
 import { tlsMetrics } from '../ops/tls_metrics.js';
-import { claimFolder, type Identity } from '../paxos/bootstrap/identity.js';
+import { bindFolder, type Identity } from '../paxos/bootstrap/identity.js';
 import type { CheckpointOptions } from '../paxos/checkpoint/checkpointer.js';
 import type { CoreOptions } from '../paxos/core/types.js';
 import type { LeaderTransfers } from '../paxos/driver/leader_transfers.js';
@@ -37,7 +37,7 @@ import { DistanceWatch } from './leadership/distance_watch.js';
 import { LinkWatch } from './leadership/link_watch.js';
 import { groupList, MasterWatch } from './leadership/master_watch.js';
 import { mastersView, NoMasterLog } from './leadership/no_master.js';
-import { HeldRequests } from './leadership/parked_requests.js';
+import { ParkedRequests } from './leadership/parked_requests.js';
 import type { MastershipRules } from './leadership/preferred_leader.js';
 import { type ShutdownOptions, shutDownGracefully, transferAllGroups } from './leadership/shutdown.js';
 import { isLogOf } from './log_owner.js';
@@ -287,7 +287,7 @@ export class ReplicaServer<Machine extends StateMachine> {
     tlsMetrics(metrics.registry, 'server', conf.server);
     const section = `${service.charAt(0).toUpperCase()}${service.slice(1)}`;
     await makeDataFolder(conf, section, this.#options.logger);
-    if (await claimFolder(conf.data_dir, identity, async () => (await isLogOf(conf.data_dir, identity)) === true)) {
+    if (await bindFolder(conf.data_dir, identity, async () => (await isLogOf(conf.data_dir, identity)) === true)) {
       this.#options.logger.warn({ data_dir: conf.data_dir }, 'rewrote the damaged identity.json; check the disk');
     }
     this.#stops.push(() => this.#logs.close());
@@ -307,7 +307,7 @@ export class ReplicaServer<Machine extends StateMachine> {
   async #listen(): Promise<RpcServer> {
     const { service, cluster, conf, methods, body_bytes_max, body_bytes_max_by_method } = this.#parts;
     const { server } = conf;
-    const held = new HeldRequests((within_ms) => this.#running?.node.awaitsSuccessor(within_ms) ?? false);
+    const parked = new ParkedRequests((within_ms) => this.#running?.node.awaitsSuccessor(within_ms) ?? false);
     // The other methods have no C++ clients, and this project's clients retry through a transfer by themselves.
     const original = Object.entries(methods).filter(([name]) => ORIGINAL_METHODS[service].includes(name));
     const rpc = await RpcServer.listen({
@@ -322,7 +322,7 @@ export class ReplicaServer<Machine extends StateMachine> {
         Backup: (body) => this.#backups.answer(body, this.#running),
         Reach: async () => (await this.#links?.answer()) ?? { result: RetCode.NO_MASTER, body: [] },
         ...methods,
-        ...Object.fromEntries(original.map(([name, method]) => [name, held.wrap(method)])),
+        ...Object.fromEntries(original.map(([name, method]) => [name, parked.wrap(method)])),
       },
       body_bytes_max_by_method,
       limits: {

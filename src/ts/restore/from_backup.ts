@@ -74,12 +74,12 @@ function leaveOldNodes({ features: { store_list } }: GroupState): void {
 }
 
 function checkFits({ groups }: Manifest, { service, id, identity, node_record }: Target): void {
-  const held = [...new Set(groups.map((group) => `${group.service} ${group.id}`))].join(', ');
+  const contents = [...new Set(groups.map((group) => `${group.service} ${group.id}`))].join(', ');
   if (node_record !== undefined && !groups.every(({ cluster }) => cluster.startsWith('serve/'))) {
-    refuse(`the backup is of a deployment from files (${held}): restore each server with --conf FILE`);
+    refuse(`the backup is of a deployment from files (${contents}): restore each server with --conf FILE`);
   }
   const count = countGroups(groups, { service, id });
-  if (count === 0) refuse(`the backup has ${held}, but not ${service} ${id}`);
+  if (count === 0) refuse(`the backup has ${contents}, but not ${service} ${id}`);
   if (count !== identity.groups) {
     refuse(`${service} ${id} has ${count} Paxos groups in the backup, but ${identity.groups} in its configuration`);
   }
@@ -95,9 +95,9 @@ async function* imagesOf(
     const { groups } = await reader.manifest();
     for (const entry of groups) {
       const is_own = entry.service === target.service && entry.id === target.id;
-      const may_hold_catalog = entry.service === 'store' && target.service === 'store' && entry.group === 0;
+      const may_contain_catalog = entry.service === 'store' && target.service === 'store' && entry.group === 0;
       if (is_own) yield { ...(await imageOf(reader, entry)), ...(!target.rejoin && { onReplayed: leaveOldNodes }) };
-      else if (!may_hold_catalog) await reader.skip(entry);
+      else if (!may_contain_catalog) await reader.skip(entry);
       else yield { other_store: { groups: countGroups(groups, entry) }, ...(await imageOf(reader, entry)) };
     }
     await reader.end();

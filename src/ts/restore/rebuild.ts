@@ -129,7 +129,7 @@ export class Rebuilder {
       counts: this.#counts,
       warnings: [...this.#renewal.warnings, ...this.#levelWarnings(), ...this.#pauseWarnings()],
       ...(this.#pause && { paused: this.#pause.list }),
-      ...(this.#marker.is_held && { held: true }),
+      ...(this.#marker.has_restore_hold && { held: true }),
     };
   }
 

@@ -1,6 +1,6 @@
 /**
  * Decides which of a topic's consumers are alive, and what weight each gets. Consumers periodically report their load.
- * A consumer's weight determines its share of the queues. Configuration files and the wire protocol call it `scale`.
+ * A consumer's weight determines its fraction of the queues. Configuration files and the wire protocol call it `scale`.
  */
 import type { ConsumerConfig, Topic } from '../config/schema.js';
 import { type Endpoint, encodeAddr } from '../protocol/address.js';

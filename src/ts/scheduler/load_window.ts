@@ -13,7 +13,7 @@ const STALE_REPORTS = 2;
 export interface ReportedLoad {
   /** CPU usage of the consumer's machine, in percent. */
   readonly cpu: number;
-  /** The share of busy workers, in percent. */
+  /** The fraction of busy workers, in percent. */
   readonly proc_used_ratio: number;
 }
 

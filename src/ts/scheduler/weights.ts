@@ -1,5 +1,5 @@
 /**
- * Computes consumer weights from their loads. A consumer's weight determines its share of the queues. All functions
+ * Computes consumer weights from their loads. A consumer's weight determines its fraction of the queues. All functions
  * here are pure.
  */
 import type { Topic } from '../config/schema.js';

@@ -158,7 +158,7 @@ export class MapExchange {
     const failing_since_ms = reply?.reason === '' ? null : (this.#contacts.get(address)?.failing_since_ms ?? now_ms);
     const is_down = failing_since_ms !== null && now_ms - failing_since_ms >= STORE_DOWN_AFTER_MS;
     this.#contacts.set(address, { reply, failing_since_ms, is_down });
-    // The same reply can activate a new store, which must then get its share of the next queue.
+    // The same reply can activate a new store, which must then get its part of the next queue.
     this.#updateDownStores();
   }
 

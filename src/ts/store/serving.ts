@@ -95,7 +95,7 @@ export class StoreServing implements Serving {
       ...options,
       hasSpace: this.#hasSpace,
       isCopied: (queue_id) => this.named_queues.copiesAllOf(queue_id),
-      heldQueues: () => this.named_queues.queuesAwaitingPartition(),
+      retainedQueues: () => this.named_queues.queuesAwaitingPartition(),
     });
     this.#numbered_queues = numbered;
     members.serve(node);

@@ -107,7 +107,7 @@ export interface LogOptions {
   readonly retired_max?: number;
 }
 
-/** A checkpoint up to this size needs no claim on a `LogReserve`. */
+/** A checkpoint up to this size needs no reservation in a `LogReserve`. */
 export const SMALL_CHECKPOINT_BYTES = 1024 * 1024;
 
 /** Disk space that a log holds back, so that it can still shrink when the disk is full. */
@@ -117,14 +117,14 @@ export interface LogReserve {
   /** Sets the room that the log should hold beyond its newest segment. With less, it reports `low_on_space`. */
   keep(bytes: number): void;
   /** Sets space aside for a checkpoint. Returns null if the checkpoint would take the space of essential writes. */
-  claim(bytes: number): SpaceClaim | null;
+  reserveSpace(bytes: number): SpaceReservation | null;
 }
 
 /** The space for one checkpoint. */
-export interface SpaceClaim {
+export interface SpaceReservation {
   /** Resolves when the next `bytes` may be appended. Rejects with LOG_FULL if the space has vanished. */
   use(bytes: number): Promise<void>;
-  /** Ends the claim, whether or not the checkpoint was written. */
+  /** Ends the reservation, whether or not the checkpoint was written. */
   release(): void;
 }
 

@@ -75,7 +75,7 @@ export async function lockFolder(folder: string): Promise<FolderLock> {
 
 /** Returns the name of the lock that a running process holds, or null. Does not modify the folder. */
 export async function findHolder(folder: string): Promise<string | null> {
-  if (IS_WINDOWS) return (await isFileHeld(join(folder, LOCK_FILE))) ? LOCK_FILE : null;
+  if (IS_WINDOWS) return (await isFileLocked(join(folder, LOCK_FILE))) ? LOCK_FILE : null;
   const folderDescriptor = openSync(folder, constants.O_RDONLY | constants.O_DIRECTORY);
   try {
     for (const name of await readdir(folder)) {
@@ -95,7 +95,7 @@ async function lockWithFile(folder: string): Promise<FolderLock> {
 }
 
 /** Errors other than a missing file count as a held lock, to be safe. */
-async function isFileHeld(path: string): Promise<boolean> {
+async function isFileLocked(path: string): Promise<boolean> {
   try {
     await (await open(path)).close();
     return false;

@@ -383,7 +383,7 @@ class PortableLog implements LogEngine, MaintainedLog {
     const file = await this.spares.take(id);
     this.spares.taken();
     const { file: sealed } = this.contents.segment(this.active);
-    this.contents.addSegment(id, this.open_files.hold(join(this.folder, segmentName(id)), file), this.segment_bytes);
+    this.contents.addSegment(id, this.open_files.adopt(join(this.folder, segmentName(id)), file), this.segment_bytes);
     this.active = id;
     // The sealed segment is read-only, so its file may be closed while idle.
     await sealed.release();

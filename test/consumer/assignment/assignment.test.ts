@@ -96,12 +96,12 @@ test('spreads all queues evenly over the workers', (t) => {
   const [consumer] = files.consumers;
   if (consumer === undefined) throw new Error('a consumer is configured');
   const queues = assignQueues(files, consumer);
-  const shares = spreadQueues(queues, 4);
+  const assignments = spreadQueues(queues, 4);
   t.deepEqual(
-    shares.map(({ length }) => length),
+    assignments.map(({ length }) => length),
     [8, 8, 7, 7],
   );
-  const keys = shares.flat().map(queueKey);
+  const keys = assignments.flat().map(queueKey);
   t.deepEqual(keys.sort(), queues.map(queueKey).sort());
   t.deepEqual(spreadQueues(queues.slice(0, 1), 3), [queues.slice(0, 1), [], []]);
 });

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import test from 'ava';
 import { Consumer } from '../../../src/ts/consumer/consumer.js';
-import { GET_WAIT_MS, wasHeldBack } from '../../../src/ts/consumer/fetch/long_poll.js';
+import { GET_WAIT_MS, wasParked } from '../../../src/ts/consumer/fetch/long_poll.js';
 import { CONSUMER_PORT, deploy, fastPollingQueue } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
 
@@ -83,6 +83,6 @@ test('pauses as configured when the store does not hold empty Gets', async (t) =
 });
 
 test('infers from the response time whether the store held a Get', (t) => {
-  t.false(wasHeldBack(5, GET_WAIT_MS));
-  t.true(wasHeldBack(GET_WAIT_MS, GET_WAIT_MS));
+  t.false(wasParked(5, GET_WAIT_MS));
+  t.true(wasParked(GET_WAIT_MS, GET_WAIT_MS));
 });

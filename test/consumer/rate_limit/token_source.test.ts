@@ -31,10 +31,10 @@ class Cluster {
     this.#bucket = new TokenBucket(LIMIT_PER_MIN, this.time.monotonic_ms());
   }
 
-  source(share = 1 / PROCESSES): TokenSource {
+  source(fraction = 1 / PROCESSES): TokenSource {
     return new TokenSource({
       limit_per_min: LIMIT_PER_MIN,
-      share,
+      fraction,
       request: async (wanted): Promise<TokenAnswer> => {
         await sleep(this.time, 1);
         if (this.answer !== 'tokens') return this.answer;
@@ -165,7 +165,7 @@ test('meets a very low limit to within two items', async (t) => {
   let handled = 0;
   const source = new TokenSource({
     limit_per_min: 6,
-    share: 1,
+    fraction: 1,
     request: async (wanted) => bucket.take(wanted, 6, time.monotonic_ms()),
     now_ms: () => time.monotonic_ms(),
     pause: (wait_ms) => sleep(time, wait_ms),

@@ -2,7 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { Counts } from '../../../src/ts/gateway/cluster/counts.js';
 import { type ReplicaTotals, readTotals } from '../../../src/ts/gateway/cluster/totals_reader.js';
-import { historyShares } from '../../../src/ts/store/named/memory/history_quotas.js';
+import { historyQuotas } from '../../../src/ts/store/named/memory/history_quotas.js';
 import type { NewQueueSettings } from '../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { startMaster } from '../../store/named/master/fixture.js';
 import { TOPIC_ID } from '../../store/requests.js';
@@ -88,5 +88,5 @@ test('sweeps do not visit the tables of an unchanged partition beside a busy one
 test('no queue is visited for its share of the history while all histories fit', async (t) => {
   const { context } = (await start(t)).store.queues;
   context.memory.accounts.queues.values = () => t.fail('the queues were visited');
-  t.is(historyShares(context).size, 0);
+  t.is(historyQuotas(context).size, 0);
 });

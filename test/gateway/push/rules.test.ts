@@ -15,12 +15,16 @@ import { sharedResolver } from '../../../src/ts/gateway/push/shared_resolver.js'
 import { filteredLookup, WebhookClient } from '../../../src/ts/gateway/push/webhook_client.js';
 import { failureReason, parseRetryAfter, RETRY_AFTER_MS_MAX } from '../../../src/ts/gateway/push/webhook_reply.js';
 import { decode, encode } from '../../../src/ts/protocol/messages.js';
-import { PUSH_CLAIM_MS, PUSH_GROUPS_MAX, REPORTED_ERROR_LENGTH_MAX } from '../../../src/ts/protocol/queues/push.js';
+import {
+  PUSH_ASSIGNMENT_MS,
+  PUSH_GROUPS_MAX,
+  REPORTED_ERROR_LENGTH_MAX,
+} from '../../../src/ts/protocol/queues/push.js';
 import { settingsOf } from '../../../src/ts/protocol/queues/settings.js';
 import { Connector } from '../../../src/ts/sdk/transport/connector.js';
 import { blankEntry } from '../../../src/ts/store/named/master/catalog/directory.js';
 import { checkRequestSize } from '../../../src/ts/store/named/master/methods/request_size.js';
-import { PushClaims } from '../../../src/ts/store/named/master/push/assignments.js';
+import { PushAssignments } from '../../../src/ts/store/named/master/push/assignments.js';
 import { setPush } from '../../../src/ts/store/named/master/push/settings_change.js';
 import { backoffMs } from '../../../src/ts/store/named/replicated/leases/settle.js';
 import { like } from '../../support/like.js';
@@ -192,27 +196,27 @@ test('the reports on all groups fit into one request', (t) => {
   t.notThrows(() => checkRequestSize('ClaimPushes', request));
 });
 
-test('a group has one gateway until its claim ends, also under a new master', (t) => {
-  const claims = new PushClaims();
-  const claim = (gateway: string, now_ms: number, held: number[] = [], is_leaving = false): string => {
-    const reports = held.map((group_id) => ({ queue_uid: 1, group_id }));
+test('a group has one gateway until its assignment ends, also under a new master', (t) => {
+  const assignments = new PushAssignments();
+  const renew = (gateway: string, now_ms: number, assigned: number[] = [], is_leaving = false): string => {
+    const reports = assigned.map((group_id) => ({ queue_uid: 1, group_id }));
     const request = decode('ClaimPushesRequest', encode('ClaimPushesRequest', { gateway, reports, is_leaving }));
-    return [...claims.claim(request, '', ['1/1', '1/2', '1/3', '1/4'], now_ms).keys()].sort().join(' ');
+    return [...assignments.renew(request, '', ['1/1', '1/2', '1/3', '1/4'], now_ms).keys()].sort().join(' ');
   };
-  t.is(claim('a', 0), '', 'an earlier master may have granted claims');
-  t.is(claim('b', 1, [2]), '1/2');
-  t.is(claim('a', 2, [2]), '');
-  claims.noteNewGroup('1/1', 3);
-  t.is(claim('a', 4), '1/1');
-  t.is(claim('a', 4_000), '1/1', 'the reply with the grant was lost');
-  t.is(claim('b', 4_000, [2]), '1/2');
-  t.is(claim('a', PUSH_CLAIM_MS, [1]), '1/1 1/3', 'an even share');
-  t.is(claim('b', PUSH_CLAIM_MS, [2]), '1/2 1/4');
-  t.is(claim('a', 2 * PUSH_CLAIM_MS - 1, [1, 3]), '1/1 1/3');
-  t.is(claim('a', 2 * PUSH_CLAIM_MS, [1, 3]), '1/1 1/2 1/3 1/4');
-  t.is(claim('b', 2 * PUSH_CLAIM_MS, [2, 4]), '', 'its claims have ended');
-  t.is(claim('a', 2 * PUSH_CLAIM_MS, [], true), '');
-  t.is(claim('b', 2 * PUSH_CLAIM_MS), '1/1 1/2 1/3 1/4');
+  t.is(renew('a', 0), '', 'an earlier master may have granted assignments');
+  t.is(renew('b', 1, [2]), '1/2');
+  t.is(renew('a', 2, [2]), '');
+  assignments.noteNewGroup('1/1', 3);
+  t.is(renew('a', 4), '1/1');
+  t.is(renew('a', 4_000), '1/1', 'the reply with the grant was lost');
+  t.is(renew('b', 4_000, [2]), '1/2');
+  t.is(renew('a', PUSH_ASSIGNMENT_MS, [1]), '1/1 1/3', 'an equal part');
+  t.is(renew('b', PUSH_ASSIGNMENT_MS, [2]), '1/2 1/4');
+  t.is(renew('a', 2 * PUSH_ASSIGNMENT_MS - 1, [1, 3]), '1/1 1/3');
+  t.is(renew('a', 2 * PUSH_ASSIGNMENT_MS, [1, 3]), '1/1 1/2 1/3 1/4');
+  t.is(renew('b', 2 * PUSH_ASSIGNMENT_MS, [2, 4]), '', 'its assignments have ended');
+  t.is(renew('a', 2 * PUSH_ASSIGNMENT_MS, [], true), '');
+  t.is(renew('b', 2 * PUSH_ASSIGNMENT_MS), '1/1 1/2 1/3 1/4');
 });
 
 test('a stored secret without padding can be declared again, and its status has a warning', (t) => {

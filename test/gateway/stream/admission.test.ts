@@ -78,7 +78,7 @@ for (const [title, disturb, status, reached] of [
 ] as const) {
   test(`a send on a handle that waits for earlier sends ${title}`, async (t) => {
     const gateway = startGateway();
-    gateway.traffic.small_sends.hold('q', BYTES_MAX);
+    gateway.traffic.small_sends.charge('q', BYTES_MAX);
     const sending = gateway.send();
     await nextTurn();
     t.deepEqual(gateway.reached, []);
@@ -219,7 +219,7 @@ test('records are released if their reply is lost', (t) => {
 
 test("records are released if unread replies have used up their queue's share during the lease", (t) => {
   const gateway = startGateway();
-  gateway.traffic.replies.hold('q', BYTES_MAX);
+  gateway.traffic.replies.charge('q', BYTES_MAX);
   t.throws(leasesOf(gateway).reply, { code: 'overloaded' });
   t.deepEqual(gateway.reached, ['release']);
 });
@@ -268,7 +268,7 @@ async function deliverOnce(
 test('a subscription counts as a waiting call until it ends, and is refused if too many wait', async (t) => {
   const gateway = startGateway();
   const { waits } = gateway.traffic;
-  waits.hold('q', 5_999);
+  waits.charge('q', 5_999);
   const first = await deliverOnce(gateway);
   await t.throwsAsync(
     deliverOnce(gateway).then(({ running }) => running),
@@ -319,7 +319,7 @@ test('a cancelled subscription ends without an error, although its key would be 
 for (const [cause, disturb, code] of [
   ['its key is refused', revoke, 'unauthorized'],
   ['the gateway is overloaded', ({ traffic }: Gateway) => traffic.add(BYTES_MAX), 'overloaded'],
-  ['its queue has many unread replies', ({ traffic }: Gateway) => traffic.replies.hold('q', BYTES_MAX), 'overloaded'],
+  ['its queue has many unread replies', ({ traffic }: Gateway) => traffic.replies.charge('q', BYTES_MAX), 'overloaded'],
 ] as const) {
   test(`a subscription fails instead of leasing again if ${cause}`, async (t) => {
     const gateway = startGateway();

@@ -22,8 +22,8 @@ import { append, entry, folderInMemory, open } from '../../wal/fixture.js';
 const OPTIONS: CheckpointOptions = {
   instances_min: 10,
   bytes_min: 1_000,
-  held_instances_max: 0,
-  held_bytes_max: 2 ** 40,
+  retained_instances_max: 0,
+  retained_bytes_max: 2 ** 40,
 };
 const MIB = 1024 * 1024;
 
@@ -141,8 +141,8 @@ test('writes a checkpoint after few instances if they reach bytes_min', async (t
   t.is(await rig.checkpointer.run(), 0, 'bytes count from the last checkpoint on');
 });
 
-test('retains up to held_instances_max entries for lagging replicas', async (t) => {
-  const rig = await Rig.start(t, { held_instances_max: 8 });
+test('retains up to retained_instances_max entries for lagging replicas', async (t) => {
+  const rig = await Rig.start(t, { retained_instances_max: 8 });
   rig.at(0).first_needed = Number.POSITIVE_INFINITY;
   await rig.apply(0, 20);
   await rig.checkpointer.run();
@@ -150,8 +150,8 @@ test('retains up to held_instances_max entries for lagging replicas', async (t) 
   t.deepEqual(rig.log.bounds(0), { first: 13, last: 20 });
 });
 
-test('retains about held_bytes_max bytes for lagging replicas', async (t) => {
-  const rig = await Rig.start(t, { held_instances_max: 1_000, held_bytes_max: 16 * MIB });
+test('retains about retained_bytes_max bytes for lagging replicas', async (t) => {
+  const rig = await Rig.start(t, { retained_instances_max: 1_000, retained_bytes_max: 16 * MIB });
   rig.at(0).first_needed = Number.POSITIVE_INFINITY;
   await rig.apply(0, 12, MIB);
   await rig.checkpointer.run();
@@ -163,7 +163,7 @@ test('retains about held_bytes_max bytes for lagging replicas', async (t) => {
 });
 
 test('when disk space is low, checkpoints at once and retains nothing for lagging replicas', async (t) => {
-  const rig = await Rig.start(t, { held_instances_max: 1_000 });
+  const rig = await Rig.start(t, { retained_instances_max: 1_000 });
   await rig.apply(0, 3);
   rig.at(0).first_needed = 3;
   t.is(await rig.checkpointer.run(), 0);
@@ -268,7 +268,7 @@ test('a state that is too large for a checkpoint keeps its log, and does not sto
 });
 
 test('compact makes one checkpoint of an idle group that retains nothing for lagging replicas', async (t) => {
-  const rig = await Rig.start(t, { held_instances_max: 1_000 });
+  const rig = await Rig.start(t, { retained_instances_max: 1_000 });
   await rig.apply(0, 5);
   rig.at(0).first_needed = 4;
   rig.checkpointer.compact(0);
@@ -285,7 +285,7 @@ test('compact makes one checkpoint of an idle group that retains nothing for lag
 });
 
 test('a call of compact while a checkpoint is being written makes another one due', async (t) => {
-  const rig = await Rig.start(t, { held_instances_max: 1_000 });
+  const rig = await Rig.start(t, { retained_instances_max: 1_000 });
   await rig.apply(0, 20);
   rig.at(0).first_needed = 10;
   const running = rig.checkpointer.run();

@@ -272,5 +272,5 @@ test('a leader can release its grant although another leader had one at a higher
 test('lists the instances within a range whose values it holds', (t) => {
   const group = follower();
   for (const instance of [2, 3, 5, 6]) repliesTo(group, 2, accept(low, instance));
-  t.deepEqual(group.heldWithin(3, 5), [3, 5]);
+  t.deepEqual(group.entriesWithin(3, 5), [3, 5]);
 });

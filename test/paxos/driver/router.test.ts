@@ -18,7 +18,7 @@ function delivered(changes: Partial<PeerRouterOptions>, group = 0, messages = ME
     bootstrap: { isInitialMember: () => true } as unknown as BootstrapDriver,
     logger: lineLogger(() => undefined),
     runtime: PROCESS_RUNTIME,
-    held_bytes_max: 0,
+    deferred_bytes_max: 0,
     isSuspended: () => false,
     isConfigured: () => true,
     waiting_bytes: () => 0,

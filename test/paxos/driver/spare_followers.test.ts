@@ -13,7 +13,7 @@ function afterLateAnswer(responsive = [1, 2, 3]) {
   const flush = (): void => void flushed.push(...queued.splice(0));
   const spares = new SpareFollowers({
     runtime: clock,
-    held_bytes_max: 16 * 1024,
+    deferred_bytes_max: 16 * 1024,
     isChosen: (_group, instance) => instance <= core.chosen_through,
     send: (replica, { message }) =>
       queued.push(`${'instance' in message ? message.instance : message.type} to ${replica}`),

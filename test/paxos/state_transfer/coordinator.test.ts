@@ -39,7 +39,7 @@ async function start(t: ExecutionContext, is_damaged: boolean) {
   const restored = {
     checkpoints,
     suspended: new Map(is_damaged ? [[0, GAP]] : []),
-    at: () => ({ applied_through: 4, chosen_through: 4, held: () => null, heldWithin: () => [] }),
+    at: () => ({ applied_through: 4, chosen_through: 4, entryAt: () => null, entriesWithin: () => [] }),
     membersToAsk: () => [PEER],
     servableThrough: async () => 4,
     correct: () => step('correct', () => world.is_corrected),

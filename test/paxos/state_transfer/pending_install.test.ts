@@ -78,11 +78,11 @@ class Replica {
     return replica;
   }
 
-  held(instance: number): Pick<AcceptedEntry, 'ballot' | 'value'> | null {
+  entryAt(instance: number): Pick<AcceptedEntry, 'ballot' | 'value'> | null {
     return this.accepted.get(instance) ?? null;
   }
 
-  heldWithin(from: number, through: number): number[] {
+  entriesWithin(from: number, through: number): number[] {
     return [...this.accepted.keys()].filter((instance) => from <= instance && instance <= through);
   }
 

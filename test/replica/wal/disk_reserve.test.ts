@@ -115,12 +115,12 @@ test('a reserve file that a quota stops makes the disk short', async (t) => {
 test('a checkpoint gets its space from the reserve file, but never the last of the room', async (t) => {
   const disk = new Disk(3);
   await disk.keep(4);
-  t.is(disk.reserve.claim(5 * SEGMENT - MIB), null);
+  t.is(disk.reserve.reserveSpace(5 * SEGMENT - MIB), null);
   t.is(disk.held_segments, 3);
-  const claim = disk.reserve.claim(2 * SEGMENT);
+  const reservation = disk.reserve.reserveSpace(2 * SEGMENT);
   await nextTurn();
   t.is(disk.held_segments, 1);
-  claim?.release();
+  reservation?.release();
   disk.now_ms += 1_000;
   await disk.keep(4);
   t.is(disk.held_segments, 3);

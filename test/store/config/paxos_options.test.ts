@@ -48,7 +48,10 @@ test('accepted_ahead_bytes_max of each Paxos group shrinks with more groups, dow
 });
 
 test('the retained log is limited in instances per Paxos group, and in bytes for all groups together', (t) => {
-  like(t, checkpointOptions(topicOf({}), 1), { held_instances_max: 100_000, held_bytes_max: 512 * 1024 * 1024 });
-  t.is(checkpointOptions(topicOf({}), 100).held_bytes_max * 100, 512 * 1024 * 1024);
-  t.is(checkpointOptions(topicOf({ store_paxos_hold_log_count: 5 }), 1).held_instances_max, 5);
+  like(t, checkpointOptions(topicOf({}), 1), {
+    retained_instances_max: 100_000,
+    retained_bytes_max: 512 * 1024 * 1024,
+  });
+  t.is(checkpointOptions(topicOf({}), 100).retained_bytes_max * 100, 512 * 1024 * 1024);
+  t.is(checkpointOptions(topicOf({ store_paxos_hold_log_count: 5 }), 1).retained_instances_max, 5);
 });

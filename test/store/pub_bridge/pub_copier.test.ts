@@ -154,7 +154,11 @@ test('retention keeps the items of an added queue until its partition is install
   await run(store.log.propose(0, encodeCursors([{ queue_id: 1, consumer_group: 1, prev: 1 }])));
   const { machine, log, queues } = store;
   const context = { machine, groupsOf: () => [1], limits: NO_HISTORY, now_ms: clock.wall_ms(), low_on_space: false };
-  retain({ appliedThrough: () => log.appliedThrough(0), held_queues: queues.queuesAwaitingPartition(), ...context });
+  retain({
+    appliedThrough: () => log.appliedThrough(0),
+    retained_queues: queues.queuesAwaitingPartition(),
+    ...context,
+  });
   log.refuse(null);
   await clock.advance(10_000);
   t.deepEqual(await drain(), ['a']);

@@ -1,4 +1,4 @@
-/** Tests the deduplication state from feature level 3, at which each queue has a share of the limits. */
+/** Tests the deduplication state from feature level 3, at which each queue has a quota of the limits. */
 import test from 'ava';
 import { encode } from '../../../src/ts/protocol/messages.js';
 import type { AddResult } from '../../../src/ts/store/numbered/add/apply_add.js';

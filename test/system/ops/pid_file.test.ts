@@ -23,9 +23,9 @@ function path(t: ExecutionContext): string {
 
 test('writes the process id, and removes the file on release', (t) => {
   const file = path(t);
-  const claimed = PidFile.claim(file, 'p_main', 'etc/p.conf');
+  const acquired = PidFile.acquire(file, 'p_main', 'etc/p.conf');
   t.is(readFileSync(file, 'utf8'), `${process.pid}\n`);
-  claimed.release();
+  acquired.release();
   t.false(existsSync(file));
 });
 
@@ -45,7 +45,7 @@ for (const name of ['p_main.pid', 'p_main.INFO']) {
     const file = path(t);
     const pid = await lookalike(t, join(dirname(file), name));
     writeFileSync(file, `${pid}\n`);
-    t.throws(() => PidFile.claim(file, 'p_main', './etc/p.1.conf'), {
+    t.throws(() => PidFile.acquire(file, 'p_main', './etc/p.1.conf'), {
       code: 'CONFIG',
       message: /is already running as process \d+ .*kill \d+/,
     });
@@ -56,7 +56,7 @@ for (const name of ['p_main.pid', 'p_main.INFO']) {
 test('the same program with another configuration file does not prevent a claim', async (t) => {
   const file = path(t);
   writeFileSync(file, `${await lookalike(t, file)}\n`);
-  PidFile.claim(file, 'p_main', 'etc/p.0.conf');
+  PidFile.acquire(file, 'p_main', 'etc/p.0.conf');
   t.is(readFileSync(file, 'utf8'), `${process.pid}\n`);
 });
 
@@ -66,14 +66,14 @@ test('a stale id that now belongs to a thread does not prevent a claim', async (
   const thread = readdirSync(`/proc/${pid}/task`).find((id) => Number(id) !== pid);
   t.truthy(thread);
   writeFileSync(file, `${thread}\n`);
-  PidFile.claim(file, 'p_main', 'etc/p.1.conf');
+  PidFile.acquire(file, 'p_main', 'etc/p.1.conf');
   t.is(readFileSync(file, 'utf8'), `${process.pid}\n`);
 });
 
 test('a stale id that now belongs to the same command in another folder does not prevent a claim', async (t) => {
   const file = path(t);
   writeFileSync(file, `${await lookalike(t, path(t))}\n`);
-  PidFile.claim(file, 'p_main', 'etc/p.1.conf');
+  PidFile.acquire(file, 'p_main', 'etc/p.1.conf');
   t.is(readFileSync(file, 'utf8'), `${process.pid}\n`);
 });
 
@@ -83,15 +83,15 @@ test('replaces a file with a stale id, the id of an unrelated process, or garbag
   await once(child, 'close');
   for (const text of [String(child.pid), String(process.ppid), '1', 'garbage', '', '-1']) {
     writeFileSync(file, text);
-    PidFile.claim(file, 'a program that is not running', '').release();
+    PidFile.acquire(file, 'a program that is not running', '').release();
     t.false(existsSync(file), text);
   }
 });
 
 test('release leaves a pid file that another process has overwritten', (t) => {
   const file = path(t);
-  const claimed = PidFile.claim(file, 'p_main', 'etc/p.conf');
+  const acquired = PidFile.acquire(file, 'p_main', 'etc/p.conf');
   writeFileSync(file, '1\n');
-  claimed.release();
+  acquired.release();
   t.true(existsSync(file));
 });

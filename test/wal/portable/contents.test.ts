@@ -15,7 +15,7 @@ const open_files = new OpenFiles(new FailingFiles());
 function addSegment(contents: LogContents, id: number): void {
   const none = (): Promise<never> => Promise.reject(new Error('nothing is read here'));
   const file = { size: none, read: none, write: none, sync: none, close: () => Promise.resolve() };
-  contents.addSegment(id, open_files.hold(`${id}`, file), SEGMENT_BYTES);
+  contents.addSegment(id, open_files.adopt(`${id}`, file), SEGMENT_BYTES);
 }
 
 function isDead({ live_records, unreadable }: Segment): boolean {

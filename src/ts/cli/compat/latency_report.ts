@@ -8,8 +8,8 @@ function percent(part: number, whole: number): string {
   return (whole === 0 ? 0 : (100 * part) / whole).toFixed(2);
 }
 
-function percentile(sorted: readonly number[], share: number): string {
-  const index = Math.min(sorted.length - 1, Math.ceil(sorted.length * share) - 1);
+function percentile(sorted: readonly number[], fraction: number): string {
+  const index = Math.min(sorted.length - 1, Math.ceil(sorted.length * fraction) - 1);
   return (sorted[Math.max(0, index)] ?? 0).toFixed(2);
 }
 
@@ -66,7 +66,7 @@ export class LatencyReport {
         return `--\t${name}\t${count}\t${percent(count, this.#total)}%`;
       }),
       `--\tavg_usetime(ms):\t${(this.#latency_ms / Math.max(1, this.#total)).toFixed(2)}`,
-      `--\tp50/p99/p99.9_usetime(ms):\t${[0.5, 0.99, 0.999].map((share) => percentile(sorted_ms, share)).join('/')}`,
+      `--\tp50/p99/p99.9_usetime(ms):\t${[0.5, 0.99, 0.999].map((each) => percentile(sorted_ms, each)).join('/')}`,
     ];
     this.#reset();
     return lines.join('\n');

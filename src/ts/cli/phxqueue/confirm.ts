@@ -1,6 +1,6 @@
 /** Asks before a command destroys messages. */
 import { Option } from 'commander';
-import { claimInput } from './input.js';
+import { reserveInput } from './input.js';
 
 /** The value of `yesOption`. */
 export interface ConfirmOptions {
@@ -15,7 +15,7 @@ export function yesOption(): Option {
 /** Rejects unless the user agrees. It asks only on a terminal, because a script cannot answer. */
 export async function confirm({ yes }: ConfirmOptions, question: string): Promise<void> {
   if (yes || !process.stdin.isTTY || !process.stderr.isTTY) return;
-  claimInput('the question that --yes skips');
+  reserveInput('the question that --yes skips');
   const { createInterface } = await import('node:readline');
   process.stderr.write(`${question} [y/N] `);
   const lines = createInterface({ input: process.stdin });

@@ -44,8 +44,8 @@ export function formatBars({ buckets }: LatencySummary): string[] {
   const counts = buckets.map(({ count }) => count);
   const [most, total] = [Math.max(...counts), counts.reduce((sum, count) => sum + count, 0)];
   return buckets.map(({ up_to_ms, count }) => {
-    const share = `${((100 * count) / total).toFixed(1)} %`;
+    const percent = `${((100 * count) / total).toFixed(1)} %`;
     const bar = '#'.repeat(Math.ceil((BAR_CHARACTERS_MAX * count) / most));
-    return `${`<= ${up_to_ms} ms`.padStart(12)} ${share.padStart(8)}  ${bar}`.trimEnd();
+    return `${`<= ${up_to_ms} ms`.padStart(12)} ${percent.padStart(8)}  ${bar}`.trimEnd();
   });
 }

@@ -44,7 +44,7 @@ export async function readAll(
 
 /** Reads standard input as the body of one message. */
 export async function readBody(): Promise<Buffer> {
-  claimInput('the body');
+  reserveInput('the body');
   if (process.stdin.isTTY) printError('Reading standard input; end it with Ctrl-D.');
   const body = await readAll(process.stdin, BODY_BYTES_MAX, '');
   if (hasByteOrderMark(body))
@@ -74,14 +74,14 @@ export function addPathParsers(command: Command): void {
 }
 
 /** Reserves standard input for a flag or another reader. Throws UsageError if a different one has it. */
-export function claimInput(reader: string): void {
+export function reserveInput(reader: string): void {
   stdin_reader ??= reader;
   if (stdin_reader !== reader) throw new UsageError(`${stdin_reader} and ${reader} cannot both read standard input`);
 }
 
 /** Reads and decodes the file that an option names, or standard input for `-`. Throws UsageError. */
 export async function readOptionFile<T>(flag: string, path: string, decode: (bytes: Buffer) => T): Promise<T> {
-  if (path === '-') claimInput(flag);
+  if (path === '-') reserveInput(flag);
   const bytes = option_files.get(path) ?? (path === '-' ? buffer(process.stdin) : readFile(path));
   option_files.set(path, bytes);
   try {

@@ -14,7 +14,7 @@ import { FOLDER_SYNC_FLAGS } from '../platform.js';
 const UNSYNCABLE_CODES: readonly unknown[] = ['EACCES', 'EPERM', 'EROFS', 'EINVAL', 'ENOTSUP', 'EBUSY', 'EISDIR'];
 
 /** A disk counts as nearly full once its free space is below both of these. */
-const DISK_FREE_MIN = { share: 0.05, bytes: 5 * 2 ** 30 };
+const DISK_FREE_MIN = { fraction: 0.05, bytes: 5 * 2 ** 30 };
 
 /** Whether a file operation failed because the disk is full or the quota is used up. */
 export function isDiskFull(error: unknown): boolean {
@@ -34,7 +34,7 @@ export function diskSpace(folder: string): { free_bytes: number; total_bytes: nu
 
 /** Whether a disk has so little free space that the cluster's status warns of it. */
 export function isNearlyFull(free_bytes: number, total_bytes: number): boolean {
-  return free_bytes < Math.min(DISK_FREE_MIN.bytes, DISK_FREE_MIN.share * total_bytes);
+  return free_bytes < Math.min(DISK_FREE_MIN.bytes, DISK_FREE_MIN.fraction * total_bytes);
 }
 
 /** The name of a system error, such as `ENOENT`; undefined for any other value. */

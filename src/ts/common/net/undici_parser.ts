@@ -36,7 +36,7 @@ export function skipContinue(parser: Parser): void {
 }
 
 /** The SDK's bundle of undici has symbols of its own, so only their descriptions are the same everywhere. */
-function fieldOf<Value>(holder: object | undefined, description: string): Value | undefined {
-  const symbol = Object.getOwnPropertySymbols(holder ?? {}).find((each) => each.description === description);
-  return symbol && Object(holder)[symbol];
+function fieldOf<Value>(owner: object | undefined, description: string): Value | undefined {
+  const symbol = Object.getOwnPropertySymbols(owner ?? {}).find((each) => each.description === description);
+  return symbol && Object(owner)[symbol];
 }

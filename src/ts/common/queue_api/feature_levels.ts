@@ -13,7 +13,7 @@ const FEATURE_LEVELS = {
   // Release 0.3.0
   lanes: [3, 'a priority or a tenant'],
   change_records: [3, 'applying a repeated change at most once'],
-  producer_shares: [3, "a queue's share of the state that recognises retried sends"],
+  producer_quotas: [3, "a queue's share of the state that recognises retried sends"],
   member_changes: [3, 'recording a change of members'],
   results: [3, 'a result'],
   errors: [3, 'storing the errors of attempts'],

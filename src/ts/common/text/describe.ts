@@ -82,14 +82,16 @@ function describeOne(value: unknown, is_inner: boolean): string {
 /** Cuts the longest parts, so that a long message cannot push out its cause. */
 function joinWithin(parts: readonly string[], bytes_max: number): string {
   const sizes = parts.map((part) => Buffer.byteLength(part)).sort((one, other) => one - other);
-  let share = bytes_max;
+  let part_bytes_max = bytes_max;
   let left = bytes_max;
   for (const [at, size] of sizes.entries()) {
-    share = Math.floor(left / (sizes.length - at));
-    if (size > share) break;
+    part_bytes_max = Math.floor(left / (sizes.length - at));
+    if (size > part_bytes_max) break;
     left -= size;
   }
-  return parts.map((part) => part.slice(0, new TextEncoder().encodeInto(part, new Uint8Array(share)).read)).join('');
+  return parts
+    .map((part) => part.slice(0, new TextEncoder().encodeInto(part, new Uint8Array(part_bytes_max)).read))
+    .join('');
 }
 
 function attempt(describe: () => string): string {

@@ -41,7 +41,7 @@ export class CongestionWindow {
 
   /**
    * The bytes that may be in flight. Without congestion, `extra_bytes` are allowed beyond the measured rate, so
-   * that the window can grow, and competing senders reach equal shares.
+   * that the window can grow, and competing senders reach equal rates.
    */
   size(extra_bytes: number): number {
     // On a very slow disk, the extra bytes of several senders would outlast an attempt, and be written again.

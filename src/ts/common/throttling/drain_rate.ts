@@ -2,12 +2,12 @@
 const SAMPLES = { min: 3, usual: 6, max: 18 } as const;
 /** More samples than usual are kept until they cover this time, because a slow disk confirms in bursts. */
 const COVERED_MS = 6_000;
-/** A sample lasts at least this share of a send's time limit. */
-const SAMPLE_SHARE = 1 / 30;
-/** A backlog must drain within this share of a send's time limit. */
-const DRAIN_SHARE = 0.9;
-/** New sends may always replace this share of the confirmed ones, so that a falling estimate never refuses all of them. */
-const REFILL_SHARE = 0.75;
+/** A sample lasts at least this fraction of a send's time limit. */
+const SAMPLE_FRACTION = 1 / 30;
+/** A backlog must drain within this fraction of a send's time limit. */
+const DRAIN_FRACTION = 0.9;
+/** New sends may always replace this fraction of the confirmed ones, so that a falling estimate never refuses all. */
+const REFILL_FRACTION = 0.75;
 /** The longest measured margin of `neededMs`. A gateway's first attempt ends after this time. */
 const NEEDED_MS_MAX = 3_000;
 
@@ -33,7 +33,7 @@ export class DrainRate {
   /** `timeout_ms` is the usual time limit of a send. */
   constructor(timeout_ms: number) {
     this.#timeout_ms = timeout_ms;
-    const covering = Math.round(COVERED_MS / (SAMPLE_SHARE * timeout_ms));
+    const covering = Math.round(COVERED_MS / (SAMPLE_FRACTION * timeout_ms));
     this.#samples_max = Math.min(Math.max(covering, SAMPLES.usual), SAMPLES.max);
   }
 
@@ -43,19 +43,19 @@ export class DrainRate {
    */
   neededMs(latency_ms: number): number {
     if (!Number.isFinite(this.#timeout_ms)) return 0;
-    if (this.#total === undefined) return (1 - DRAIN_SHARE) * this.#timeout_ms;
+    if (this.#total === undefined) return (1 - DRAIN_FRACTION) * this.#timeout_ms;
     return Math.min(2 * latency_ms, NEEDED_MS_MAX, this.#timeout_ms / 4);
   }
 
   /** Records a confirmation that has arrived while further messages were waiting for their turn. */
   record(messages: number, bytes: number, now_ms: number): void {
-    this.#credit = Math.min(this.#credit + REFILL_SHARE * messages, this.#total?.messages ?? 0);
+    this.#credit = Math.min(this.#credit + REFILL_FRACTION * messages, this.#total?.messages ?? 0);
     const current = this.#current;
     if (current !== undefined) {
       current.duration_ms = now_ms - this.#began_ms;
       current.messages += messages;
       current.bytes += bytes;
-      if (current.duration_ms < SAMPLE_SHARE * this.#timeout_ms) return;
+      if (current.duration_ms < SAMPLE_FRACTION * this.#timeout_ms) return;
       this.#samples = [...this.#samples, current].slice(-this.#samples_max);
       if (this.#samples.length >= SAMPLES.min) this.#total = sumOfSlowerHalf(this.#samples);
     }
@@ -79,7 +79,7 @@ export class DrainRate {
     // Each message counts one more byte, because bodies may be empty.
     const drain_ms =
       total.duration_ms * Math.min(messages / total.messages, (bytes + messages) / (total.bytes + total.messages));
-    if (drain_ms > DRAIN_SHARE * timeout_ms && count > this.#credit) return false;
+    if (drain_ms > DRAIN_FRACTION * timeout_ms && count > this.#credit) return false;
     this.#credit = Math.max(0, this.#credit - count);
     return true;
   }

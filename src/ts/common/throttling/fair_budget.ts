@@ -1,7 +1,7 @@
 /** The limits of a {@link FairBudget}. */
 export interface FairLimits {
   readonly bytes_max: number;
-  /** The part of `bytes_max` that one owner may hold. */
+  /** The part of `bytes_max` that one owner may use. */
   readonly owner_bytes_max: number;
 }
 
@@ -16,7 +16,7 @@ interface Waiter {
  */
 export class FairBudget<Owner> {
   readonly #limits: FairLimits;
-  readonly #held = new Map<Owner, number>();
+  readonly #used = new Map<Owner, number>();
   /** The waiting requests of each owner, oldest first. The owner that has waited longest comes first. */
   readonly #waiting = new Map<Owner, Set<Waiter>>();
   #bytes = 0;
@@ -26,28 +26,28 @@ export class FairBudget<Owner> {
   }
 
   /** Whether the owner is below its own limit. `own_bytes` are those of the asking request, which do not count. */
-  isWithinShare(owner: Owner, own_bytes = 0): boolean {
-    return (this.#held.get(owner) ?? 0) - own_bytes < this.#limits.owner_bytes_max;
+  isWithinQuota(owner: Owner, own_bytes = 0): boolean {
+    return (this.#used.get(owner) ?? 0) - own_bytes < this.#limits.owner_bytes_max;
   }
 
-  /** Like `isWithinShare`, and also requires the total to be below its limit. */
+  /** Like `isWithinQuota`, and also requires the total to be below its limit. */
   hasRoom(owner: Owner, own_bytes = 0): boolean {
-    return this.#bytes - own_bytes < this.#limits.bytes_max && this.isWithinShare(owner, own_bytes);
+    return this.#bytes - own_bytes < this.#limits.bytes_max && this.isWithinQuota(owner, own_bytes);
   }
 
   /** Counts bytes, whether or not there is room. */
-  hold(owner: Owner, bytes: number): void {
+  charge(owner: Owner, bytes: number): void {
     this.#bytes += bytes;
-    const held = (this.#held.get(owner) ?? 0) + bytes;
-    if (held === 0) this.#held.delete(owner);
-    else this.#held.set(owner, held);
+    const used = (this.#used.get(owner) ?? 0) + bytes;
+    if (used === 0) this.#used.delete(owner);
+    else this.#used.set(owner, used);
   }
 
-  /** Waits for room, and holds the bytes. Resolves to false, and holds nothing, if `timeout_ms` passes first. */
+  /** Waits for room, and charges the bytes. Resolves to false, and charges nothing, if `timeout_ms` passes first. */
   async take(owner: Owner, bytes: number, timeout_ms?: number): Promise<boolean> {
     // An owner that has room has no waiting request, because `release` admits those at once.
     if (this.hasRoom(owner)) {
-      this.hold(owner, bytes);
+      this.charge(owner, bytes);
       return true;
     }
     return new Promise((resolve) => {
@@ -66,12 +66,12 @@ export class FairBudget<Owner> {
 
   /** Gives bytes back, and admits waiting requests. The owners take turns. */
   release(owner: Owner, bytes: number): void {
-    this.hold(owner, -bytes);
+    this.charge(owner, -bytes);
     for (const [next, line] of this.#waiting) {
       if (this.#bytes >= this.#limits.bytes_max) return;
       const [waiter] = line;
-      if (waiter === undefined || !this.isWithinShare(next)) continue;
-      this.hold(next, waiter.bytes);
+      if (waiter === undefined || !this.isWithinQuota(next)) continue;
+      this.charge(next, waiter.bytes);
       waiter.admit();
       // This moves the owner to the end, where the loop reaches it again.
       if (this.#waiting.delete(next)) this.#waiting.set(next, line);

@@ -7,8 +7,8 @@ import { StallMeter } from './stall_meter.js';
 
 /** See `CongestionWindow.size`. */
 const EXTRA_BYTES = 192 * 1024;
-/** A request should take at most this share of a send's time limit. */
-const TARGET_SHARE = 0.1;
+/** A request should take at most this fraction of a send's time limit. */
+const TARGET_FRACTION = 0.1;
 /** A thread has one event loop, so all of its senders share a timer. */
 const STALLS = new StallMeter();
 
@@ -47,7 +47,7 @@ export class FlowControl {
     this.#stalls = stalls;
     this.#waiting = waiting;
     this.#request_items_max = items_max;
-    this.#window = new CongestionWindow(Math.min(target_ms, TARGET_SHARE * timeout_ms), first_bytes_max);
+    this.#window = new CongestionWindow(Math.min(target_ms, TARGET_FRACTION * timeout_ms), first_bytes_max);
     this.#rate = new DrainRate(timeout_ms);
   }
 

@@ -17,7 +17,7 @@ export interface FolderOwner {
   readonly replica: number;
 }
 
-/** Written by `claimFolder` in paxos/bootstrap/identity.ts before any other file of a data folder. */
+/** Written by `bindFolder` in paxos/bootstrap/identity.ts before any other file of a data folder. */
 const IDENTITY_FILE = 'identity.json';
 const IDENTITY = message({ cluster: rawText(), replica: int32(), groups: int32() });
 
@@ -42,7 +42,7 @@ export function chooseDataFolder(setting: PathSetting, owner: () => FolderOwner 
   const { report, base, written } = setting;
   const expansion = expandPath(setting);
   const { path } = expansion;
-  const holdsData = (folder: string): boolean => {
+  const containsData = (folder: string): boolean => {
     const found = folderIdentity(resolve(base, folder));
     if (found === null) return false;
     // Release 0.1.0 may have truncated the paths of several servers to the same folder. Only the server whose identity
@@ -57,7 +57,7 @@ export function chooseDataFolder(setting: PathSetting, owner: () => FolderOwner 
     .filter((text) => text !== '')
     .map(expandHome)
     .filter(isOther)
-    .find(holdsData);
+    .find(containsData);
   if (old === undefined) {
     if (expansion.path === null) report.error(setting, expansion.problem, expansion.fix);
     return path ?? '';

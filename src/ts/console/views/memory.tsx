@@ -7,7 +7,7 @@ import { formatBytes, NONE } from '../format.js';
 import { SLOW_POLL_MS, useGet } from '../resource.js';
 import { linkTo } from '../router.js';
 
-/** The queues that have used up their share of the memory on some node. */
+/** The queues that have used up their quota of the memory on some node. */
 export function fullQueues(cluster: ClusterJson | undefined): string[] {
   return cluster?.nodes.flatMap(({ memory }) => memory?.full_queues ?? []) ?? [];
 }

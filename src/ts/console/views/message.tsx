@@ -169,14 +169,20 @@ function factsOf(queue: string, message: FoundMessage): (Fact | false)[] {
       'Replaced by',
       <a href={linkTo(queuePath(queue, 'messages', successor))}>{successor}</a>,
     ],
-    origin !== undefined && ['Failed in', <Origin origin={origin} holder={queue} />],
+    origin !== undefined && ['Failed in', <Origin origin={origin} current_queue={queue} />],
     origin?.failed_step !== undefined && ['Failed step', <code>{origin.failed_step}</code>],
     origin !== undefined && ['Last error', <div class="reason">{origin.reason}</div>],
   ];
 }
 
 /** The original message may have left its queue's history, so the way back is also offered here. */
-function Origin({ origin, holder }: { origin: NonNullable<Message['origin']>; holder: string }): JSX.Element {
+function Origin({
+  origin,
+  current_queue,
+}: {
+  origin: NonNullable<Message['origin']>;
+  current_queue: string;
+}): JSX.Element {
   const { queue, group, id, attempts } = origin;
   return (
     <div class="actions">
@@ -184,7 +190,7 @@ function Origin({ origin, holder }: { origin: NonNullable<Message['origin']>; ho
         Queue {mayReadSome(queue) ? <a href={linkTo(queuePath(queue, 'messages', id))}>{queue}</a> : queue}, group{' '}
         {group}, after {plural(attempts, 'attempt')}
       </span>
-      {may('admin', queue) && may('admin', holder) && (
+      {may('admin', queue) && may('admin', current_queue) && (
         <DeadLetterActions queue={queue} letters={[{ id, group }]} can_drop={false} />
       )}
     </div>

@@ -1,4 +1,4 @@
-/** The stores of a cluster, with their sites and their share of the partitions. */
+/** The stores of a cluster, with their sites and their part of the partitions. */
 import type { JSX } from 'preact';
 import type { ListedStore } from '../api_types.js';
 import { Badge, Loaded } from '../components/feedback.js';

@@ -36,43 +36,46 @@ export function assignQueues(files: TopicFiles, own: ConsumerConfig, weightOf?: 
 
 /** Distributes the queues over `nproc` workers, round-robin. */
 export function spreadQueues(queues: readonly AssignedQueue[], nproc: number): AssignedQueue[][] {
-  const shares: AssignedQueue[][] = Array.from({ length: nproc }, () => []);
-  for (const [index, queue] of queues.entries()) shares[index % nproc]?.push(queue);
-  return shares;
+  const assignments: AssignedQueue[][] = Array.from({ length: nproc }, () => []);
+  for (const [index, queue] of queues.entries()) assignments[index % nproc]?.push(queue);
+  return assignments;
 }
 
 /**
- * Redistributes the queues after a reassignment. `before` holds the old list of queues (the share) of each worker. A
- * queue stays with its worker, because another worker could fetch items that the old worker is still handling. Each new
- * queue goes to the worker that has the fewest.
+ * Redistributes the queues after a reassignment. `before` holds the old list of queues (the assignment) of each worker.
+ * A queue stays with its worker, because another worker could fetch items that the old worker is still handling. Each
+ * new queue goes to the worker that has the fewest.
  */
 export function respreadQueues(
   queues: readonly AssignedQueue[],
   before: readonly (readonly AssignedQueue[])[],
 ): AssignedQueue[][] {
   const added = new Map(queues.map((queue) => [queueKey(queue), queue]));
-  const shares = before.map((share) =>
-    share.flatMap((queue) => {
+  const assignments = before.map((assignment) =>
+    assignment.flatMap((queue) => {
       const kept = added.get(queueKey(queue));
       added.delete(queueKey(queue));
       return kept === undefined ? [] : [kept];
     }),
   );
   for (const queue of added.values()) {
-    const [smallest] = [...shares].sort((a, b) => a.length - b.length);
+    const [smallest] = [...assignments].sort((a, b) => a.length - b.length);
     smallest?.push(queue);
   }
-  return shares;
+  return assignments;
 }
 
 /**
  * Returns the percentage of workers that have items in flight. Without workers, this process counts as the only worker.
  */
-export function busyPercent(progress: readonly QueueStatus[], shares: readonly (readonly AssignedQueue[])[]): number {
+export function busyPercent(
+  progress: readonly QueueStatus[],
+  assignments: readonly (readonly AssignedQueue[])[],
+): number {
   const busy = new Set(progress.filter(({ in_flight }) => in_flight > 0).map(queueKey));
-  if (shares.length === 0) return busy.size > 0 ? 100 : 0;
-  const busy_shares = shares.filter((share) => share.some((queue) => busy.has(queueKey(queue))));
-  return Math.round((100 * busy_shares.length) / shares.length);
+  if (assignments.length === 0) return busy.size > 0 ? 100 : 0;
+  const busy_assignments = assignments.filter((assignment) => assignment.some((queue) => busy.has(queueKey(queue))));
+  return Math.round((100 * busy_assignments.length) / assignments.length);
 }
 
 /**

@@ -22,7 +22,7 @@ export interface DynamicWeightsOptions {
   readonly own: ConsumerAddress;
   /** Returns the current configuration. */
   readonly files: () => TopicFiles;
-  /** Returns this consumer's load in percent: CPU use, and the share of busy workers. */
+  /** Returns this consumer's load in percent: CPU use, and the fraction of busy workers. */
   readonly load: () => { readonly cpu: number; readonly proc_used_ratio: number };
   /** Whether to poll now; by default always. A scheduler treats a consumer that stops polling as dead. */
   readonly isWanted?: () => boolean;

@@ -33,12 +33,13 @@ export class MachineLoad {
   percent(): number {
     const before = this.#last;
     this.#last = this.#times();
-    let share = 0;
+    let fraction = 0;
     for (const [limit, now] of this.#last) {
       const last = before.get(limit) ?? now;
-      if (now.all_ms > last.all_ms) share = Math.max(share, (now.busy_ms - last.busy_ms) / (now.all_ms - last.all_ms));
+      if (now.all_ms > last.all_ms)
+        fraction = Math.max(fraction, (now.busy_ms - last.busy_ms) / (now.all_ms - last.all_ms));
     }
-    return Math.round(100 * Math.min(1, share));
+    return Math.round(100 * Math.min(1, fraction));
   }
 
   /**

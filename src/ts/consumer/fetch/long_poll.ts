@@ -38,7 +38,7 @@ export type Activity = 'busy' | 'idle' | 'quiet';
 
 /** The outcome of a long poll. */
 export interface PollOutcome extends GetOutcome {
-  /** True if the store held the Get, so that the next Get needs no pause. */
+  /** True if the store parked the Get, so that the next Get needs no pause. */
   readonly waited: boolean;
 }
 
@@ -88,7 +88,7 @@ export class LongPoll {
   async #sendSingle({ route, request }: OneGet, wait_ms: number, signal: AbortSignal): Promise<PollOutcome> {
     const sent_ms = this.#now_ms();
     const outcome = await this.#client.get(route, { wait_ms, ...request }, signal);
-    return { waited: wasHeldBack(this.#now_ms() - sent_ms, wait_ms), ...outcome };
+    return { waited: wasParked(this.#now_ms() - sent_ms, wait_ms), ...outcome };
   }
 
   #addToBatch(master: Addr, member: SharedGet): void {
@@ -122,9 +122,9 @@ export class LongPoll {
     const gets = members.map(({ route, request }) => ({ route, request: { wait_ms, ...request } }));
     const outcomes = await this.#client.getMany(master, gets, all_aborted.signal);
     for (const { signal } of members) signal.removeEventListener('abort', onAbort);
-    const held_back = wasHeldBack(this.#now_ms() - sent_ms, wait_ms);
+    const was_parked = wasParked(this.#now_ms() - sent_ms, wait_ms);
     // If one queue got items or an error, the others returned early because of it and need no pause.
-    const waited = held_back || outcomes.some((outcome) => outcome?.response?.items.length !== 0);
+    const waited = was_parked || outcomes.some((outcome) => outcome?.response?.items.length !== 0);
     for (const [index, member] of members.entries()) {
       const outcome = outcomes[index] ?? null;
       if (outcome !== null) member.settle({ waited, ...outcome });
@@ -142,7 +142,7 @@ export class LongPoll {
   }
 }
 
-/** Estimates from a response's delay whether the store held the Get rather than answering at once. */
-export function wasHeldBack(elapsed_ms: number, wait_ms: number): boolean {
+/** Estimates from a response's delay whether the store parked the Get rather than answering at once. */
+export function wasParked(elapsed_ms: number, wait_ms: number): boolean {
   return elapsed_ms >= wait_ms / 2;
 }

@@ -51,10 +51,10 @@ export class RateLimits {
         requestTokens(client, route, rule, wanted, signal, logger);
       // The fraction of the limit that this process uses if the store is unavailable or has no token buckets. As in the
       // C++ original, the limit is then divided evenly among the queues that it applies to.
-      const share = own.length / (storesOf(files, rule).length * topic.queuesOf(rule.queue_info_id).length);
+      const fraction = own.length / (storesOf(files, rule).length * topic.queuesOf(rule.queue_info_id).length);
       const text = JSON.stringify(rule);
-      const source = known.get(text) ?? new TokenSource({ limit_per_min: rule.limit_per_min, share, request });
-      source.use({ share, request });
+      const source = known.get(text) ?? new TokenSource({ limit_per_min: rule.limit_per_min, fraction, request });
+      source.use({ fraction, request });
       this.#sources.set(text, source);
       limits.push({ rule, source });
     }

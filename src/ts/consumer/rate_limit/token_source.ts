@@ -8,7 +8,7 @@ const TOKEN_WAIT_MS_MAX = 1_000;
 const WANTED_MAX = 10_000;
 /**
  * How long items wait for a store that does not answer, before the process falls back to a local token bucket with its
- * fixed `share` of the limit.
+ * fixed `fraction` of the limit.
  */
 const FALLBACK_AFTER_MS = 5_000;
 /** How long a store that does not support rate tokens is skipped. */
@@ -23,7 +23,7 @@ export interface TokenSourceOptions {
   /**
    * The fraction of the limit that this process may use while the store is unavailable or does not support rate tokens.
    */
-  readonly share: number;
+  readonly fraction: number;
   /** Requests tokens from the store that keeps the bucket. Never rejects. */
   readonly request: (wanted: number) => Promise<TokenAnswer>;
   readonly random?: () => number;
@@ -40,7 +40,7 @@ interface Waiting {
 /**
  * Obtains the tokens of one rate limit for one process, and serves waiting items in order. It requests only as many
  * tokens as items are waiting, so it never hoards tokens that another process could use. If the store is unavailable or
- * is a C++ store, the process falls back to its fixed share of the limit.
+ * is a C++ store, the process falls back to its fixed fraction of the limit.
  */
 export class TokenSource {
   #options: TokenSourceOptions;
@@ -62,8 +62,8 @@ export class TokenSource {
     this.#retry_at_ms = this.#now_ms();
   }
 
-  /** Applies a changed share or store address. */
-  use(changed: Pick<TokenSourceOptions, 'share' | 'request'>): void {
+  /** Applies a changed fraction or store address. */
+  use(changed: Pick<TokenSourceOptions, 'fraction' | 'request'>): void {
     this.#options = { ...this.#options, ...changed };
   }
 
@@ -150,7 +150,7 @@ export class TokenSource {
   }
 
   #takeLocal(wanted: number): Tokens {
-    const limit_per_min = this.#options.limit_per_min * this.#options.share;
+    const limit_per_min = this.#options.limit_per_min * this.#options.fraction;
     this.#local_bucket ??= new TokenBucket(limit_per_min, this.#now_ms());
     return this.#local_bucket.take(wanted, limit_per_min, this.#now_ms());
   }

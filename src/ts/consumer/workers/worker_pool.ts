@@ -51,7 +51,7 @@ export interface WorkerPoolOptions {
   readonly onStats: (report: ConsumerStats) => void;
 }
 
-/** One slot of the pool: a share of the queues, and the process that currently serves it. */
+/** One slot of the pool: some of the queues, and the process that currently serves it. */
 class Worker {
   readonly #index: number;
   readonly #options: WorkerPoolOptions;
@@ -253,7 +253,7 @@ class Worker {
 }
 
 /**
- * Supervises the worker processes of a consumer, each of which serves a share of the queues. A worker that exits is
+ * Supervises the worker processes of a consumer, each of which serves some of the queues. A worker that exits is
  * replaced after a backoff, and the replacement resumes after the last acknowledged item.
  */
 export class WorkerPool {
@@ -262,9 +262,9 @@ export class WorkerPool {
   /** Since when no worker has been ready, or null while one is. */
   #idle_since_ms: number | null = performance.now();
 
-  /** Forks one process per share. */
-  constructor(options: WorkerPoolOptions, shares: readonly (readonly AssignedQueue[])[], config: ConfigTexts) {
-    this.#workers = shares.map((queues, index) => new Worker(index, options, queues, config));
+  /** Forks one process per assignment, which is a list of queues. */
+  constructor(options: WorkerPoolOptions, assignments: readonly (readonly AssignedQueue[])[], config: ConfigTexts) {
+    this.#workers = assignments.map((queues, index) => new Worker(index, options, queues, config));
     this.#silence_timer = setInterval(() => {
       // If this process was stalled itself, healthy workers would seem silent. `setImmediate` lets their pending
       // messages arrive first.
@@ -303,9 +303,9 @@ export class WorkerPool {
     return this.#idle_since_ms === null ? 0 : performance.now() - this.#idle_since_ms;
   }
 
-  /** Sends each worker its new share and the configuration. */
-  assign(shares: readonly (readonly AssignedQueue[])[], config: ConfigTexts): void {
-    for (const [index, worker] of this.#workers.entries()) worker.assign(shares[index] ?? [], config);
+  /** Sends each worker its new assignment and the configuration. */
+  assign(assignments: readonly (readonly AssignedQueue[])[], config: ConfigTexts): void {
+    for (const [index, worker] of this.#workers.entries()) worker.assign(assignments[index] ?? [], config);
   }
 
   /**

@@ -11,7 +11,7 @@ import type { Traffic } from './traffic.js';
 
 /** The memory that a request needs besides its body and its reply. This bounds the number of requests. */
 const REQUEST_OVERHEAD_BYTES = 8 * 1024;
-/** A larger body or reply is refused while its queue has used up its share. */
+/** A larger body or reply is refused while its queue has used up its quota. */
 const SMALL_BYTES_MAX = 16 * 1024;
 const AT_ONCE_SEND_BYTES_MAX = 1024 * 1024;
 /** How long a send waits for memory before it is refused. */
@@ -46,9 +46,9 @@ export abstract class Exchange implements WaitingCaller {
   earlier_settlements: Promise<unknown> | undefined;
   /** For such an earlier call: lets the acks behind it continue. */
   onSettling: (() => void) | undefined;
-  /** The queue against whose share the exchange counts, or '' for none. Set it before the body is read. */
+  /** The queue against whose quota the exchange counts, or '' for none. Set it before the body is read. */
   queue = '';
-  /** Whether the body may hold messages. Other bodies need no share, so senders cannot hold up acknowledgements. */
+  /** Whether the body may contain messages. Other bodies need no quota, so senders cannot delay acknowledgements. */
   may_send = false;
   /** The protobuf messages of the request and the reply. It is undefined for JSON. */
   payloads: Payloads | undefined;
@@ -57,13 +57,13 @@ export abstract class Exchange implements WaitingCaller {
   readonly #traffic: Traffic;
   readonly #only_reads: boolean;
   #bytes = 0;
-  /** The bytes that the exchange holds in the budgets of `Traffic`. */
+  /** The bytes that the exchange uses in the budgets of `Traffic`. */
   #body_bytes = 0;
   #reply_bytes = 0;
   #send_bytes = 0;
   #admitted: AdmittedSend | undefined;
   /** The number of things that keep the exchange in flight: the handler, the response and a running `undo`. */
-  #holds = 2;
+  #references = 2;
   /** When the body of a send was complete. */
   #uploaded_ms = this.arrived_ms;
   #is_closed = false;
@@ -144,8 +144,8 @@ export abstract class Exchange implements WaitingCaller {
   }
 
   /**
-   * Moves the exchange to the share of a queue that only its body names, and counts the parsed body too. Throws
-   * ApiError if that share has no room.
+   * Moves the exchange to the quota of a queue that only its body names, and counts the parsed body too. Throws
+   * ApiError if that quota has no room.
    */
   moveTo(queue: string, parsed_bytes: number): void {
     const bytes = this.#body_bytes;
@@ -177,7 +177,7 @@ export abstract class Exchange implements WaitingCaller {
   #takeRoom(bytes: number): Promise<void> | undefined {
     const sends = this.#sendsOf(bytes);
     if (!sends.hasRoom(this.queue)) return this.#awaitRoom(sends, bytes);
-    sends.hold(this.queue, bytes);
+    sends.charge(this.queue, bytes);
     this.#send_bytes = bytes;
     return undefined;
   }
@@ -199,7 +199,7 @@ export abstract class Exchange implements WaitingCaller {
   async whileWaiting<Result>(queue: string, receive: () => Promise<Result>): Promise<Result> {
     const { waits } = this.#traffic;
     if (!waits.hasRoom(queue)) throw overloaded();
-    waits.hold(queue, 1);
+    waits.charge(queue, 1);
     try {
       return await receive();
     } finally {
@@ -207,9 +207,9 @@ export abstract class Exchange implements WaitingCaller {
     }
   }
 
-  /** Throws ApiError if unread replies have used up the share of the queue. It then runs the `undo`, if any. */
-  checkReplyShare(): void {
-    if (!this.#traffic.replies.isWithinShare(this.queue)) this.#refuseReply();
+  /** Throws ApiError if unread replies have used up the quota of the queue. It then runs the `undo`, if any. */
+  checkReplyQuota(): void {
+    if (!this.#traffic.replies.isWithinQuota(this.queue)) this.#refuseReply();
   }
 
   /**
@@ -221,7 +221,7 @@ export abstract class Exchange implements WaitingCaller {
     if (this.#reply_bytes + bytes > SMALL_BYTES_MAX) {
       const is_refusable = this.#only_reads || this.#undo !== undefined;
       if (is_refusable && !replies.hasRoom(this.queue, this.#reply_bytes)) this.#refuseReply();
-      replies.hold(this.queue, bytes);
+      replies.charge(this.queue, bytes);
       this.#reply_bytes += bytes;
     }
     this.count(bytes);
@@ -284,8 +284,8 @@ export abstract class Exchange implements WaitingCaller {
 
   #growBody(bytes: number): void {
     const total = this.#body_bytes + bytes;
-    const needs_share = this.may_send && total > SMALL_BYTES_MAX;
-    if (needs_share && !this.#traffic.bodies.hasRoom(this.queue, this.#body_bytes)) this.#refuseBody();
+    const needs_quota = this.may_send && total > SMALL_BYTES_MAX;
+    if (needs_quota && !this.#traffic.bodies.hasRoom(this.queue, this.#body_bytes)) this.#refuseBody();
     this.#setBodyBytes(total);
   }
 
@@ -293,7 +293,7 @@ export abstract class Exchange implements WaitingCaller {
     const change = bytes - this.#body_bytes;
     this.#body_bytes = bytes;
     this.count(change);
-    this.#traffic.bodies.hold(this.queue, change);
+    this.#traffic.bodies.charge(this.queue, change);
   }
 
   /** The bytes stop counting at once. Otherwise, all bodies that arrive together with this one could be refused. */
@@ -318,15 +318,15 @@ export abstract class Exchange implements WaitingCaller {
 
   #runUndo(): void {
     if (this.#undo === undefined) return;
-    this.#holds += 1;
+    this.#references += 1;
     const release = (): void => this.#release();
     this.#undo().then(release, release);
     this.#undo = undefined;
   }
 
   #release(): void {
-    this.#holds -= 1;
-    if (this.#holds > 0) return;
+    this.#references -= 1;
+    if (this.#references > 0) return;
     this.#setBodyBytes(0);
     if (this.#reply_bytes > 0) this.#traffic.replies.release(this.queue, this.#reply_bytes);
     this.#traffic.remove(this, this.#bytes);

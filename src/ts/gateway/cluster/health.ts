@@ -70,7 +70,7 @@ export function secondAddresses(nodes: readonly Pick<NodeJson, 'address' | 'repl
 }
 
 /** Describes the restore hold, if a store has one. */
-export function holdProblems(stores: readonly Pick<StoreJson, 'store_id' | 'held'>[]): string[] {
+export function restoreHoldProblems(stores: readonly Pick<StoreJson, 'store_id' | 'held'>[]): string[] {
   const held = stores.filter((store) => store.held).map(({ store_id }) => store_id);
   if (held.length === 0) return [];
   const part = held.length === stores.length ? '' : ` in store ${held.join(', ')}`;

@@ -9,8 +9,8 @@ export function siteWarnings(nodes: readonly NodeJson[]): string[] {
     return [...new Set(sites)].flatMap((site) => {
       const count = sites.filter((each) => each === site).length;
       if (site === null || 2 * count < sites.length) return [];
-      const share = `${2 * count > sites.length ? 'a majority' : 'half'} of store ${store_id}`;
-      return `Site ${site} holds ${share} (${count} of ${sites.length} nodes), so the store stops if that site fails.`;
+      const part = `${2 * count > sites.length ? 'a majority' : 'half'} of store ${store_id}`;
+      return `Site ${site} holds ${part} (${count} of ${sites.length} nodes), so the store stops if that site fails.`;
     });
   });
 }

@@ -8,7 +8,7 @@ import { clockProblems } from './clocks.js';
 import {
   failedStores,
   healthOf,
-  holdProblems,
+  restoreHoldProblems,
   secondAddresses,
   webhookWarnings,
   withProblems,
@@ -43,7 +43,7 @@ export async function readCluster(source: Stores): Promise<ClusterJson> {
   const failed_stores = source.topology().catalog_store === undefined ? [] : failedStores(nodes, stores);
   const { found, doubts } = await checkQueues(reports, failed_stores);
   const is_unknown = found === NO_FINDINGS && failed_stores.length + doubts.length > 0;
-  const problems = [...holdProblems(stores), ...reports.flatMap((report) => report.problems), ...doubts];
+  const problems = [...restoreHoldProblems(stores), ...reports.flatMap((report) => report.problems), ...doubts];
   return {
     health: withQueues(withProblems(healthOf(nodes, stores, found.empty_stores), problems), found),
     warnings: [...siteWarnings(nodes), ...reports.flatMap(({ warnings }) => warnings), ...webhookWarnings(found)],

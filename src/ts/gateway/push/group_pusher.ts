@@ -9,7 +9,7 @@ import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import type { ReceivedMessage } from '../../store_client/queues/receiving/receiver.js';
 import type { AddressFilter } from './address_filter.js';
 import { Prefetch } from './prefetch.js';
-import { type Held, HeldLeases, type Load, PUSH_LEASE_MS } from './push_leases.js';
+import { type Load, PUSH_LEASE_MS, type PushLease, PushLeases } from './push_leases.js';
 import type { GroupLabels, PushMetrics } from './push_metrics.js';
 import { ReceiverHealth } from './receiver_health.js';
 import { WebhookClient } from './webhook_client.js';
@@ -27,7 +27,7 @@ const PROBE_CANDIDATES = 50;
 /** How long a pusher that stops waits for its requests in flight. */
 const DRAIN_MS = 5_000;
 const GONE = 410;
-/** Signing requests and opening their connections must not hold up a replica on the same thread. */
+/** Signing requests and opening their connections must not delay a replica on the same thread. */
 const REQUEST_STARTS = new TurnBudget();
 
 /** What the pushers of a gateway share. */
@@ -48,7 +48,7 @@ export class GroupPusher {
   readonly stopped: Promise<void>;
   readonly #context: PusherContext;
   readonly #labels: GroupLabels;
-  readonly #leases: HeldLeases;
+  readonly #leases: PushLeases;
   readonly #warnings: ThrottledLogger;
   readonly #prefetch = new Prefetch();
   readonly #stopping = new AbortController();
@@ -56,7 +56,7 @@ export class GroupPusher {
   #webhook: WebhookClient;
   #health: ReceiverHealth;
   /** The leased messages that wait for a free request, in the order in which they were received. */
-  #waiting: Held[] = [];
+  #waiting: PushLease[] = [];
   #requests = 0;
   /** Whether the waiting messages will be posted in a later turn of the event loop. */
   #is_deferred = false;
@@ -73,7 +73,7 @@ export class GroupPusher {
     this.#assignment = assignment;
     this.#webhook = new WebhookClient(assignment, settings, filter);
     this.#health = new ReceiverHealth(settings.credentials?.secret);
-    this.#leases = new HeldLeases(context.client, assignment.queue, context.load, (elapsed_ms) => {
+    this.#leases = new PushLeases(context.client, assignment.queue, context.load, (elapsed_ms) => {
       this.#prefetch.commitTook(elapsed_ms);
       this.#wake();
     });
@@ -197,14 +197,14 @@ export class GroupPusher {
     }
     // Probing with the fewest attempts makes the messages take turns.
     const [probe] = is_open && this.#mayProbe() ? leased.toSorted((a, b) => a.message.attempt - b.message.attempt) : [];
-    this.#leases.release(leased.filter((held) => held !== probe));
+    this.#leases.release(leased.filter((lease) => lease !== probe));
     if (probe !== undefined) this.#post(probe, true);
   }
 
   #postWaiting(): void {
     while (this.#requests < this.#webhook.settings.concurrency && !this.#stopping.signal.aborted) {
-      const held = this.#waiting[0];
-      if (held === undefined || this.#is_deferred) return;
+      const lease = this.#waiting[0];
+      if (lease === undefined || this.#is_deferred) return;
       if (!REQUEST_STARTS.hasTimeLeft()) {
         this.#is_deferred = true;
         REQUEST_STARTS.defer(this.#postDeferred);
@@ -212,8 +212,8 @@ export class GroupPusher {
       }
       this.#waiting.shift();
       // After a stall of this process, another gateway may have delivered the message and the next ones of its key.
-      if (performance.now() - held.renewed_ms > PUSH_LEASE_MS / 2) this.#leases.release([held]);
-      else this.#post(held, false);
+      if (performance.now() - lease.renewed_ms > PUSH_LEASE_MS / 2) this.#leases.release([lease]);
+      else this.#post(lease, false);
     }
   }
 
@@ -228,17 +228,17 @@ export class GroupPusher {
     this.#leases.release(this.#waiting.splice(0));
   }
 
-  #post(held: Held, is_probe: boolean): void {
+  #post(lease: PushLease, is_probe: boolean): void {
     const [webhook, began_ms] = [this.#webhook, performance.now()];
     this.#requests += 1;
-    held.request = webhook.post(held.message, this.#context.client.now_ms(), (reply) => {
-      held.request = null;
+    lease.request = webhook.post(lease.message, this.#context.client.now_ms(), (reply) => {
+      lease.request = null;
       this.#requests -= 1;
       const elapsed_ms = performance.now() - began_ms;
       const outcome = isSuccess(reply.status) ? 'acknowledged' : reply.status === 0 ? 'no_reply' : 'failed';
       if (!this.#stopping.signal.aborted) this.#context.metrics.countRequest(this.#labels, outcome, elapsed_ms);
-      if (outcome === 'acknowledged') this.#succeeded(held, elapsed_ms);
-      else this.#failed(held, reply, webhook, is_probe);
+      if (outcome === 'acknowledged') this.#succeeded(lease, elapsed_ms);
+      else this.#failed(lease, reply, webhook, is_probe);
       this.#postWaiting();
       // While messages wait, the receiver is busy without the later messages of these keys, so acks can share a commit.
       if (this.#waiting.length === 0) this.#leases.flushAcks();
@@ -246,28 +246,28 @@ export class GroupPusher {
     });
   }
 
-  #succeeded(held: Held, elapsed_ms: number): void {
-    this.#leases.ack(held);
+  #succeeded(lease: PushLease, elapsed_ms: number): void {
+    this.#leases.ack(lease);
     if (this.#health.is_down) this.#context.logger.info({ ...this.#labels }, 'the push receiver is up again');
     this.#health.succeeded(this.#context.client.now_ms());
     this.#prefetch.requestTook(elapsed_ms);
   }
 
-  #failed(held: Held, reply: WebhookReply, webhook: WebhookClient, is_probe: boolean): void {
+  #failed(lease: PushLease, reply: WebhookReply, webhook: WebhookClient, is_probe: boolean): void {
     const reason = failureReason(reply, webhook.hidden);
     // A reply under replaced settings says nothing about the present receiver.
     const is_current = webhook.settings.revision === this.#webhook.settings.revision;
     const was_down = this.#health.is_down;
-    if (is_current) this.#health.failed(held.message.id, reply, is_probe, this.#context.client.now_ms());
+    if (is_current) this.#health.failed(lease.message.id, reply, is_probe, this.#context.client.now_ms());
     if (was_down && !this.#health.is_down)
       this.#context.logger.info({ ...this.#labels }, 'the push receiver is up again');
     if (this.#health.is_down && !was_down) {
       this.#releaseWaiting();
       this.#context.logger.warn({ ...this.#labels, error: reply.summary }, 'the push receiver is down; probing it');
     }
-    if (reply.status === GONE && is_current) void this.#pauseGroup().then(() => this.#giveBack(held, reason));
-    else if (reply.status === 0 && this.#stopping.signal.aborted) this.#giveBack(held, reason);
-    else this.#leases.nack(held, { reason, ...this.#delayOf(held.message, reply) });
+    if (reply.status === GONE && is_current) void this.#pauseGroup().then(() => this.#giveBack(lease, reason));
+    else if (reply.status === 0 && this.#stopping.signal.aborted) this.#giveBack(lease, reason);
+    else this.#leases.nack(lease, { reason, ...this.#delayOf(lease.message, reply) });
   }
 
   /** `Retry-After` only lengthens the backoff, so that a receiver cannot use up a message's attempts early. */
@@ -286,13 +286,13 @@ export class GroupPusher {
    * Makes a message ready again whose failure was not its fault. A nack records the error, but after the last
    * attempt it would make a dead letter. The `webhook-id` stays as long as the first attempt counts.
    */
-  #giveBack(held: Held, reason: string): void {
+  #giveBack(lease: PushLease, reason: string): void {
     const { max_attempts } = this.#assignment;
-    const { attempt, last_attempt } = held.message;
+    const { attempt, last_attempt } = lease.message;
     // Only the store knows a message's own limit, but a store of 0.3.0 does not mark the last attempt.
     if (last_attempt || (max_attempts > 0 && attempt >= max_attempts))
-      this.#leases.release([held], { keeps_first_attempt: true });
-    else this.#leases.nack(held, { reason, delay_ms: 0 });
+      this.#leases.release([lease], { keeps_first_attempt: true });
+    else this.#leases.nack(lease, { reason, delay_ms: 0 });
   }
 
   #pauseGroup(): Promise<void> {

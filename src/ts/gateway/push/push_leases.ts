@@ -23,7 +23,7 @@ export interface Load {
 }
 
 /** A leased message. */
-export interface Held {
+export interface PushLease {
   readonly message: ReceivedMessage;
   /** When the lease was granted or last renewed, on the monotonic clock. */
   renewed_ms: number;
@@ -32,14 +32,14 @@ export interface Held {
 }
 
 /** The leases of one group that pushes: renews them, settles them, and limits their number and size. */
-export class HeldLeases {
+export class PushLeases {
   readonly #client: QueueClient;
   readonly #queue: string;
   readonly #gateway_load: Load;
   readonly #onSettled: (elapsed_ms: number) => void;
-  readonly #held = new Set<Held>();
+  readonly #leases = new Set<PushLease>();
   #bytes = 0;
-  readonly #acks: Held[] = [];
+  readonly #acks: PushLease[] = [];
   #ack_timer: NodeJS.Timeout | undefined;
   #is_flushing = false;
 
@@ -52,7 +52,7 @@ export class HeldLeases {
   }
 
   get count(): number {
-    return this.#held.size;
+    return this.#leases.size;
   }
 
   /** How many more messages the group may lease. It may always hold one, so that no other group can stop it. */
@@ -63,19 +63,19 @@ export class HeldLeases {
     return Math.max(room, this.count === 0 ? 1 : 0);
   }
 
-  add(messages: readonly ReceivedMessage[]): Held[] {
+  add(messages: readonly ReceivedMessage[]): PushLease[] {
     const renewed_ms = performance.now();
     return messages.map((message) => {
-      const held = { message, renewed_ms, request: null };
-      this.#held.add(held);
-      this.#count(held, 1);
-      return held;
+      const lease = { message, renewed_ms, request: null };
+      this.#leases.add(lease);
+      this.#count(lease, 1);
+      return lease;
     });
   }
 
   /** Acknowledges a message at the next `flushAcks`, or after `ACK_DELAY_MS_MAX`. */
-  ack(held: Held): void {
-    this.#acks.push(held);
+  ack(lease: PushLease): void {
+    this.#acks.push(lease);
     this.#ack_timer ??= setTimeout(() => this.flushAcks(), ACK_DELAY_MS_MAX);
   }
 
@@ -91,14 +91,14 @@ export class HeldLeases {
     });
   }
 
-  nack(held: Held, options: NackOptions): void {
-    this.#settle([held], (receipts) =>
+  nack(lease: PushLease, options: NackOptions): void {
+    this.#settle([lease], (receipts) =>
       this.#client.leases.nack(this.#queue, receipts, { ...SETTLE_OPTIONS, ...options }),
     );
   }
 
   /** Gives messages back without counting an attempt, unless the options say otherwise. */
-  release(list: readonly Held[], options?: ReleaseOptions): void {
+  release(list: readonly PushLease[], options?: ReleaseOptions): void {
     if (list.length === 0) return;
     this.#settle(list, (receipts) =>
       this.#client.leases.release(this.#queue, receipts, { ...SETTLE_OPTIONS, ...options }),
@@ -108,35 +108,37 @@ export class HeldLeases {
   /** Extends the older leases of the requests in flight, and cancels a request whose lease is lost. */
   async renew(): Promise<void> {
     const now_ms = performance.now();
-    const due = [...this.#held].filter((held) => held.request !== null && now_ms - held.renewed_ms >= RENEW_AFTER_MS);
+    const due = [...this.#leases].filter(
+      (lease) => lease.request !== null && now_ms - lease.renewed_ms >= RENEW_AFTER_MS,
+    );
     if (due.length === 0) return;
-    for (const held of due) held.renewed_ms = now_ms;
+    for (const lease of due) lease.renewed_ms = now_ms;
     const receipts = due.map(({ message }) => message.receipt);
     const options = { lease_ms: PUSH_LEASE_MS, timeout_ms: RENEW_AFTER_MS };
     const results = await this.#client.leases.extend(this.#queue, receipts, options).catch(() => []);
-    for (const [index, held] of due.entries()) {
+    for (const [index, lease] of due.entries()) {
       if (hasReason(results[index], 'lease_lost', 'group_not_found', 'queue_not_found')) {
-        held.request?.cancel('the lease of the message ended before the reply');
+        lease.request?.cancel('the lease of the message ended before the reply');
       }
     }
   }
 
   /** Cancels all requests in flight. */
   cancelRequests(why: string): void {
-    for (const { request } of this.#held) request?.cancel(why);
+    for (const { request } of this.#leases) request?.cancel(why);
   }
 
   /** A failure needs no handling: the lease expires, and the message is delivered again. */
-  #settle(list: readonly Held[], call: (receipts: string[]) => Promise<unknown>): void {
+  #settle(list: readonly PushLease[], call: (receipts: string[]) => Promise<unknown>): void {
     const began_ms = performance.now();
     const forget = (): void => {
-      for (const held of list) if (this.#held.delete(held)) this.#count(held, -1);
+      for (const lease of list) if (this.#leases.delete(lease)) this.#count(lease, -1);
       this.#onSettled(performance.now() - began_ms);
     };
     call(list.map(({ message }) => message.receipt)).then(forget, forget);
   }
 
-  #count({ message }: Held, sign: 1 | -1): void {
+  #count({ message }: PushLease, sign: 1 | -1): void {
     this.#bytes += sign * message.body.length;
     this.#gateway_load.bytes += sign * message.body.length;
     this.#gateway_load.messages += sign;

@@ -1,5 +1,5 @@
 /**
- * This folder pushes the messages of groups to their URLs (docs/internals/push.md). This file claims groups from the
+ * This folder pushes the messages of groups to their URLs (docs/internals/push.md). This file gets its groups from the
  * catalog's master, and runs a `GroupPusher` for each.
  */
 import { randomUUID } from 'node:crypto';
@@ -9,7 +9,7 @@ import { Backoff, pause } from '../../common/time/backoff.js';
 import { PROCESS_ENVIRONMENT } from '../../common/time/environment.js';
 import { assert, errorStack, PhxError } from '../../errors.js';
 import type { ClaimPushesResponse } from '../../protocol/messages.js';
-import { groupKey, PUSH_CLAIM_MS } from '../../protocol/queues/push.js';
+import { groupKey, PUSH_ASSIGNMENT_MS } from '../../protocol/queues/push.js';
 import { RpcClient } from '../../rpc/client/client.js';
 import { QueueConnection } from '../../store_client/queues/connection/connection.js';
 import type { GatewayContext } from '../api/route.js';
@@ -20,11 +20,11 @@ import { GroupPusher, type PusherContext } from './group_pusher.js';
 import { PushMetrics } from './push_metrics.js';
 import { destinationOf } from './webhook_client.js';
 
-/** The interval of the claims while some group of the cluster pushes, and while none does. */
-const CLAIM_INTERVAL_MS = { used: 1_000, unused: 3_000 };
-const CLAIM_TIMEOUT_MS = 1_000;
+/** The interval of `ClaimPushes` while some group of the cluster pushes, and while none does. */
+const RENEW_INTERVAL_MS = { used: 1_000, unused: 3_000 };
+const RENEW_TIMEOUT_MS = 1_000;
 /** The longest wait is that of a gateway whose stores are of a release without push. */
-const CLAIM_BACKOFF = { first_ms: 100, longest_ms: 10_000 };
+const RENEW_BACKOFF = { first_ms: 100, longest_ms: 10_000 };
 /** How often a gateway that does not know the API keys yet looks again. */
 const KEYS_POLL_MS = 100;
 /** How long `close` waits. Without a master, leases cannot be settled, and closing the queue client ends the attempts. */
@@ -66,7 +66,7 @@ export class PushService {
   #context: GatewayContext | null = null;
   #host: PushHost | null = null;
   #filter: { readonly rules: string; readonly filter: AddressFilter } | null = null;
-  /** Whether any group of the cluster pushed at the last claim. */
+  /** Whether any group of the cluster pushed at the last `ClaimPushes`. */
   #is_used = false;
   #expiry: NodeJS.Timeout | undefined;
   #stopped: Promise<void> = Promise.resolve();
@@ -78,7 +78,7 @@ export class PushService {
     this.#metrics = new PushMetrics(registry);
   }
 
-  /** Starts to claim groups, once the gateway that has `plugin` listens. */
+  /** Starts to ask for groups, once the gateway that has `plugin` listens. */
   start({ keys, port }: Gateway): void {
     assert(this.#context !== null, 'the gateway has the plugin of push delivery');
     this.#host = { ...this.#context, keys, port };
@@ -112,26 +112,26 @@ export class PushService {
   async #run(host: PushHost): Promise<void> {
     const { client, topology, peer_tls, logger, keys } = host;
     const { signal } = this.#stopping;
-    // The short timeouts of the claims would make the calls of a shared connection avoid a busy master.
+    // The short timeouts of `ClaimPushes` would make the calls of a shared connection avoid a busy master.
     const rpc = new RpcClient({ tls: peer_tls });
     const connection = new QueueConnection({ rpc, topology, environment: PROCESS_ENVIRONMENT });
     const load = { messages: 0, bytes: 0 };
     const worker_name = `push-${this.#id}`;
     const context = { client, logger, metrics: this.#metrics, load, worker_name, refresh: () => this.refresh() };
-    const backoff = new Backoff(CLAIM_BACKOFF);
+    const backoff = new Backoff(RENEW_BACKOFF);
     while (!signal.aborted) {
       this.#refreshing = new AbortController();
       let wait_ms = KEYS_POLL_MS;
       try {
         // The filter depends on whether the cluster has keys.
         if (keys.are_usable) {
-          this.#is_used = await this.#claim(host, connection, context);
-          wait_ms = this.#is_used ? CLAIM_INTERVAL_MS.used : CLAIM_INTERVAL_MS.unused;
+          this.#is_used = await this.#renew(host, connection, context);
+          wait_ms = this.#is_used ? RENEW_INTERVAL_MS.used : RENEW_INTERVAL_MS.unused;
           backoff.reset();
         }
       } catch (error) {
         if (!(error instanceof PhxError)) logger.error({ error: errorStack(error) }, 'cannot start to push');
-        wait_ms = this.#is_used ? CLAIM_BACKOFF.first_ms : backoff.next();
+        wait_ms = this.#is_used ? RENEW_BACKOFF.first_ms : backoff.next();
       }
       await pause(wait_ms, signal, this.#refreshing.signal);
     }
@@ -139,26 +139,26 @@ export class PushService {
     await Promise.all(this.#running);
     if (this.#is_used) {
       const leaving = { gateway: this.#id, is_leaving: true };
-      await connection.callCatalog('ClaimPushes', leaving, { timeout_ms: CLAIM_TIMEOUT_MS }).catch(() => undefined);
+      await connection.callCatalog('ClaimPushes', leaving, { timeout_ms: RENEW_TIMEOUT_MS }).catch(() => undefined);
     }
     connection.close();
     await rpc.close();
   }
 
-  /** Renews the claims, and resolves to whether any group of the cluster pushes. */
-  async #claim(host: PushHost, connection: QueueConnection, context: PusherContext): Promise<boolean> {
+  /** Renews the assignments, and resolves to whether any group of the cluster pushes. */
+  async #renew(host: PushHost, connection: QueueConnection, context: PusherContext): Promise<boolean> {
     const { signal } = this.#stopping;
-    const until_ms = performance.now() + PUSH_CLAIM_MS;
+    const until_ms = performance.now() + PUSH_ASSIGNMENT_MS;
     const reports = Array.from(this.#pushers.values(), (pusher) => pusher.report());
     const request = { gateway: this.#id, reports, ports: this.#ownPorts(host) };
-    const reply = await connection.callCatalog('ClaimPushes', request, { timeout_ms: CLAIM_TIMEOUT_MS, signal });
+    const reply = await connection.callCatalog('ClaimPushes', request, { timeout_ms: RENEW_TIMEOUT_MS, signal });
     this.#addresses.addGateways(reply.gateways);
     const filter = reply.assignments.length === 0 ? null : await this.#currentFilter(host);
     if (signal.aborted || performance.now() >= until_ms) return reply.is_used;
     this.#stopPushers(new Set(reply.assignments.map(({ queue_uid, group_id }) => groupKey(queue_uid, group_id))));
     clearTimeout(this.#expiry);
     if (filter === null) return reply.is_used;
-    // Time the claims from before the request, so that they expire on this gateway before they do on the master.
+    // Time the assignments from before the request, so that they expire on this gateway before they do on the master.
     this.#expiry = setTimeout(() => this.#expire(host), until_ms - performance.now());
     this.#assign(reply, filter, context);
     return true;

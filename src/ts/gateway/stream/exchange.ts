@@ -64,7 +64,7 @@ export class StreamExchange extends Exchange {
     return this.part.payload ?? NO_BYTES;
   }
 
-  /** Admits a call on a handle, and counts its payload in the share of the handle's queue. Throws as `Handles.use` does. */
+  /** Admits a call on a handle, and counts its payload in the quota of its queue. Throws as `Handles.use` does. */
   useHandle(number: number, is_send: boolean): Handle {
     const handle = this.handles.use(number, is_send);
     this.queue_entry = handle.queue;

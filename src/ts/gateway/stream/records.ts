@@ -150,8 +150,8 @@ export function recordsReply(
   if (!messages.every(fitsRecord)) return undefined;
   releaseIfUndelivered(call, leases, input);
   exchange.delivers = { count: messages.length };
-  // Other replies may have used up the share meanwhile. This check saves building a reply that would be refused.
-  exchange.checkReplyShare();
+  // Other replies may have used up the quota meanwhile. This check saves building a reply that would be refused.
+  exchange.checkReplyQuota();
   const handle = exchange.handles.open(caller, target.queue, target.group_id);
   const records = messages.map(({ message }) => message);
   const payload = toPayload(encodeInParts('LeaseResponse', { messages, lease_ms }, records));
@@ -166,9 +166,9 @@ function fitsRecord({ message, steps, renewal }: LeasedMessage): boolean {
 function toPayload(parts: readonly Uint8Array[]): Buffer | Pieces {
   if (parts.length === 1) return parts[0] as Buffer;
   const pieces = new Pieces(parts);
-  let held_bytes = 0;
-  for (const { byteLength } of new Set(parts.map(({ buffer }) => buffer))) held_bytes += byteLength;
-  return held_bytes > 2 * pieces.length ? Buffer.concat(parts) : pieces;
+  let retained_bytes = 0;
+  for (const { byteLength } of new Set(parts.map(({ buffer }) => buffer))) retained_bytes += byteLength;
+  return retained_bytes > 2 * pieces.length ? Buffer.concat(parts) : pieces;
 }
 
 /** Checks the records of a send. Only a batch with many headers gives a promise. */

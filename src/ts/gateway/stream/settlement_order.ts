@@ -11,8 +11,8 @@ export class SettlementOrder {
     return this.#pending.size === 0;
   }
 
-  /** Holds back the later acks of a queue, until the returned function is called. */
-  hold(queue: string): () => void {
+  /** Defers the later acks of a queue, until the returned function is called. */
+  deferAcks(queue: string): () => void {
     let pass = (): void => undefined;
     const passed = new Promise<void>((resolve) => {
       pass = resolve;

@@ -120,7 +120,7 @@ export class StreamSubscription implements SubscribeHandler {
     try {
       if (exchange.signal.aborted) return;
       traffic.checkCapacity();
-      exchange.checkReplyShare();
+      exchange.checkReplyQuota();
       guard.readmit(caller);
       this.#subscription?.resume(count);
     } catch (error) {

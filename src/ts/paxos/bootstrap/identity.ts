@@ -39,7 +39,7 @@ export function checkComplete(folder: string): void {
  * confirms that the folder's log belongs to `identity`, a file that disagrees is damaged and is written again. Resolves
  * to whether that happened.
  */
-export async function claimFolder(
+export async function bindFolder(
   folder: string,
   identity: Identity,
   ownsLog: () => Promise<boolean> = async () => false,

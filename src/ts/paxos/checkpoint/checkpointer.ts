@@ -9,7 +9,7 @@ import { paxos_events } from '../events.js';
 import type { StateMachine } from '../replicated_log.js';
 import { type CheckpointRecord, payloadBytes } from './format.js';
 import { encodeConfigurations } from './members_format.js';
-import { type CheckpointStore, type LogHold, sizeOf } from './store.js';
+import { type CheckpointStore, type LogPin, sizeOf } from './store.js';
 
 /** The checkpoint policy. Every limit applies per group. */
 export interface CheckpointOptions {
@@ -17,9 +17,9 @@ export interface CheckpointOptions {
   readonly instances_min: number;
   readonly bytes_min: number;
   /** Maximum number of entries retained only for lagging replicas. */
-  readonly held_instances_max: number;
+  readonly retained_instances_max: number;
   /** Approximate maximum size of the entries retained only for lagging replicas. */
-  readonly held_bytes_max: number;
+  readonly retained_bytes_max: number;
   /** On a full disk, a larger checkpoint waits for `compact` whatever it frees. The default is no limit. */
   readonly full_disk_bytes_max?: number;
 }
@@ -28,8 +28,8 @@ export interface CheckpointOptions {
 export const DEFAULT_CHECKPOINT_OPTIONS: CheckpointOptions = {
   instances_min: 1_000,
   bytes_min: 8 * 1024 * 1024,
-  held_instances_max: 100_000,
-  held_bytes_max: 64 * 1024 * 1024,
+  retained_instances_max: 100_000,
+  retained_bytes_max: 64 * 1024 * 1024,
 };
 
 /** The part of a group's current state that a checkpoint records. */
@@ -60,7 +60,7 @@ export interface Capture {
   readonly state: Uint8Array[] | Promise<Uint8Array[]>;
   readonly retention: Uint8Array[];
   /** Keeps the entries from `first_needed` on. The caller must release it. */
-  readonly hold: LogHold;
+  readonly pin: LogPin;
 }
 
 /** The total size of the values that this process applied to a group before `instance`. */
@@ -73,11 +73,11 @@ interface Sample {
 const GAIN_MIN = 1 / 8;
 /**
  * A checkpoint that frees nothing still shortens the next start. One is written once the replay would cost as much as
- * this many bytes of values, and as much as this share of the last checkpoint's size. The share keeps the bytes of all
- * checkpoints in proportion to the traffic.
+ * this many bytes of values, and as much as this fraction of the last checkpoint's size. The fraction keeps the bytes
+ * of all checkpoints in proportion to the traffic.
  */
 export const REPLAY_BYTES_MIN = 32 * 1024 * 1024;
-const REPLAY_SHARE_MIN = 1 / 4;
+const REPLAY_FRACTION_MIN = 1 / 4;
 /**
  * Small commands take far longer to replay than their size suggests, and a start replays all groups. Once those have
  * this many commands to replay, a group with an equal part of that number need not reach `REPLAY_BYTES_MIN`.
@@ -88,7 +88,7 @@ const REPLAY_INSTANCE_BYTES = 512;
 /** On a full disk, a checkpoint up to this size is written if it frees any entry. Larger ones wait for `compact`. */
 export const SMALL_STATE_BYTES = 64 * 1024;
 
-/** A checkpoint of this size waits for `REPLAY_SHARE_MIN` whatever it frees, and takes a peer seconds to download. */
+/** A checkpoint this large waits for `REPLAY_FRACTION_MIN` whatever it frees, and takes a peer seconds to download. */
 export const LARGE_STATE_BYTES = 32 * 1024 * 1024;
 /**
  * From a checkpoint of this size on, a replica asks for a longer master lease. The checkpoints and garbage collections
@@ -99,8 +99,8 @@ export const STALLING_STATE_BYTES = 64 * 1024 * 1024;
 /** Why a checkpoint is due: it was asked for, it frees enough, it frees something on a full disk, or it saves replay. */
 type Reason = 'request' | 'gain' | 'full_disk' | 'replay';
 
-/** Samples are `held_bytes_max / SAMPLES_PER_HELD_BYTES` apart, but at least `SAMPLE_STEP_BYTES_MIN`. */
-const SAMPLES_PER_HELD_BYTES = 8;
+/** Samples are `retained_bytes_max / SAMPLES_PER_RETAINED_BYTES` apart, but at least `SAMPLE_STEP_BYTES_MIN`. */
+const SAMPLES_PER_RETAINED_BYTES = 8;
 const SAMPLE_STEP_BYTES_MIN = 1024 * 1024;
 
 /**
@@ -119,7 +119,7 @@ export class Checkpointer {
 
   constructor(deps: CheckpointerDependencies) {
     this.#deps = deps;
-    const step_bytes = Math.max(SAMPLE_STEP_BYTES_MIN, deps.options.held_bytes_max / SAMPLES_PER_HELD_BYTES);
+    const step_bytes = Math.max(SAMPLE_STEP_BYTES_MIN, deps.options.retained_bytes_max / SAMPLES_PER_RETAINED_BYTES);
     this.#progress = Array.from({ length: deps.groups }, () => new GroupProgress(step_bytes));
   }
 
@@ -156,7 +156,7 @@ export class Checkpointer {
     const { applied_through: instance, chain } = this.#deps.group(group);
     const first_needed = Math.min(stateMachine.firstNeeded(group), instance + 1);
     const [state, retention] = [stateMachine.snapshot(group), stateMachine.retention(group)];
-    return { instance, chain, first_needed, state, retention, hold: store.hold(group, first_needed) };
+    return { instance, chain, first_needed, state, retention, pin: store.pinLog(group, first_needed) };
   }
 
   /** Starts no more checkpoints. Does not wait for the one in progress, which a full disk could block forever. */
@@ -205,7 +205,7 @@ export class Checkpointer {
     const frees_much = gained > 0 && has_grown && gained >= (applied_through + 1 - retained) * GAIN_MIN;
     if (frees_much && (log.low_on_space || !isLarge(last))) return 'gain';
     if (log.low_on_space) return gained > 0 ? 'full_disk' : null;
-    if (last !== null && progress.replay_bytes < payloadBytes(last) * REPLAY_SHARE_MIN) return null;
+    if (last !== null && progress.replay_bytes < payloadBytes(last) * REPLAY_FRACTION_MIN) return null;
     if (frees_much) return 'gain';
     return progress.replay_bytes >= REPLAY_BYTES_MIN || this.#hasManyCommands(progress) ? 'replay' : null;
   }
@@ -249,13 +249,13 @@ export class Checkpointer {
     if (log.low_on_space) return first_needed;
     const { applied_through } = this.#deps.group(group);
     const recent = Math.max(
-      applied_through + 1 - options.held_instances_max,
-      this.#progressOf(group).heldFrom(options.held_bytes_max),
+      applied_through + 1 - options.retained_instances_max,
+      this.#progressOf(group).retainedFrom(options.retained_bytes_max),
     );
     // A peer fetches a checkpoint's entries after its download. If they were gone, it would start again without end.
     const downloaded = store.recentlyPinned(group).filter(isLarge);
-    const held = Math.min(recent, ...downloaded.map((record) => record.first_needed));
-    return Math.min(first_needed, Math.max(held, store.record(group)?.first_retained ?? 1));
+    const retained = Math.min(recent, ...downloaded.map((record) => record.first_needed));
+    return Math.min(first_needed, Math.max(retained, store.record(group)?.first_retained ?? 1));
   }
 
   #progressOf(group: number): GroupProgress {
@@ -298,7 +298,7 @@ class GroupProgress {
    * Entries from before the process started are not counted, so up to twice as much remains for a while after a
    * restart.
    */
-  heldFrom(bytes_max: number): number {
+  retainedFrom(bytes_max: number): number {
     while (this.#samples.length > 1 && this.#total_bytes - (this.#samples[1]?.bytes ?? 0) >= bytes_max)
       this.#samples.shift();
     const [oldest] = this.#samples;

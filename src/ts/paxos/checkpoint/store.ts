@@ -1,5 +1,5 @@
 import { assert, PhxError } from '../../errors.js';
-import { type LogEngine, type LogRecord, RecordKind, type SpaceClaim } from '../../wal/engine.js';
+import { type LogEngine, type LogRecord, RecordKind, type SpaceReservation } from '../../wal/engine.js';
 import {
   CHECKPOINT_BYTES_MAX,
   CHUNK_BYTES,
@@ -46,7 +46,7 @@ export interface CheckpointPin {
 }
 
 /** Keeps a group's entries from the instance `from` on in the log until `release`, whatever checkpoints are written. */
-export interface LogHold {
+export interface LogPin {
   readonly group: number;
   readonly from: number;
   release(): void;
@@ -68,7 +68,7 @@ export class CheckpointStore {
   readonly #recently_pinned = new Map<number, Set<CheckpointRecord>>();
   /** For each group, the first instance that `keep` protects from truncation. */
   readonly #kept = new Map<number, number>();
-  readonly #holds = new Set<LogHold>();
+  readonly #log_pins = new Set<LogPin>();
   /** The tail of the queue of checkpoint writes. */
   #write_queue: Promise<void> = Promise.resolve();
 
@@ -165,13 +165,17 @@ export class CheckpointStore {
     const unfinished = this.#lastChunk(group) - (current?.last_chunk ?? 0);
     const overwritten = Math.min(unfinished, Math.ceil(bytes / CHUNK_BYTES));
     const first_chunk = this.#lastChunk(group) + 1 - overwritten;
-    const claim = this.#log.reserve?.claim(bytes - Math.max(0, overwritten - UNFREED_CHUNKS) * CHUNK_BYTES);
-    if (claim === null) {
+    const reservation = this.#log.reserve?.reserveSpace(
+      bytes - Math.max(0, overwritten - UNFREED_CHUNKS) * CHUNK_BYTES,
+    );
+    if (reservation === null) {
       throw new PhxError('LOG_FULL', `the disk has no space for a checkpoint of ${bytes} bytes`, { retryable: true });
     }
     this.#recently_pinned.set(group, new Set(Array.from(this.#pins.get(group) ?? [], (pin) => pin.record)));
     const checksums = { state_checksum: await checksumOf(state), checksum: await checksumOf(parts) };
-    const last_chunk = await this.#writeChunks(group, first_chunk, parts, claim).finally(() => claim?.release());
+    const last_chunk = await this.#writeChunks(group, first_chunk, parts, reservation).finally(() =>
+      reservation?.release(),
+    );
     const record = {
       first_chunk,
       last_chunk,
@@ -198,7 +202,7 @@ export class CheckpointStore {
     let first_chunk = record.first_chunk;
     for (const pin of this.#pins.get(group) ?? []) first_chunk = Math.min(first_chunk, pin.record.first_chunk);
     let first_entry = Math.min(record.first_retained, this.#kept.get(group) ?? record.first_retained);
-    for (const hold of this.#holds) if (hold.group === group) first_entry = Math.min(first_entry, hold.from);
+    for (const pin of this.#log_pins) if (pin.group === group) first_entry = Math.min(first_entry, pin.from);
     this.#log.truncate(group, first_entry);
     this.#log.truncate(shadowGroupOf(group), first_chunk);
   }
@@ -225,17 +229,17 @@ export class CheckpointStore {
     return [...(this.#recently_pinned.get(group) ?? [])];
   }
 
-  /** Holds entries for a backup. Peers are still served from the checkpoint's `first_retained` on. */
-  hold(group: number, from: number): LogHold {
-    const hold = {
+  /** Pins entries for a backup. Peers are still served from the checkpoint's `first_retained` on. */
+  pinLog(group: number, from: number): LogPin {
+    const pin = {
       group,
       from,
       release: () => {
-        if (this.#holds.delete(hold)) this.truncate(group);
+        if (this.#log_pins.delete(pin)) this.truncate(group);
       },
     };
-    this.#holds.add(hold);
-    return hold;
+    this.#log_pins.add(pin);
+    return pin;
   }
 
   /**
@@ -254,10 +258,15 @@ export class CheckpointStore {
   }
 
   /** Returns the number of the last chunk. */
-  async #writeChunks(group: number, first: number, parts: readonly Uint8Array[], claim?: SpaceClaim): Promise<number> {
+  async #writeChunks(
+    group: number,
+    first: number,
+    parts: readonly Uint8Array[],
+    reservation?: SpaceReservation,
+  ): Promise<number> {
     let number = first;
     for (const body of chunksOf(parts)) {
-      if (claim !== undefined) await claim.use(sizeOf(body));
+      if (reservation !== undefined) await reservation.use(sizeOf(body));
       this.#last_chunks.set(group, Math.max(number, this.#last_chunks.get(group) ?? 0));
       // Append one chunk at a time, so that the protocol's writes can interleave.
       await appendDurably(this.#log, [{ kind: RecordKind.entry, group: shadowGroupOf(group), instance: number, body }]);

@@ -116,9 +116,9 @@ export function accept(
 ): boolean {
   assert(ballot >= state.promised, 'a ballot below the promise must not be accepted');
   if (instance <= state.applied_through) return true;
-  const held = state.entries.get(instance);
-  if (held?.chosen === true) return true;
-  if (held !== undefined && held.ballot === ballot) return held.durable;
+  const existing = state.entries.get(instance);
+  if (existing?.chosen === true) return true;
+  if (existing !== undefined && existing.ballot === ballot) return existing.durable;
   // Two kinds of value are exempt from the memory limit: the next instance, because applying it is what frees memory,
   // and a leader's own values, because the leader checks the limit before it proposes.
   const needed = instance === state.chosen_through + 1 || leader === state.config.self;

@@ -250,12 +250,12 @@ export class Group {
   }
 
   /** The accepted or fetched value of an unapplied instance, or null. */
-  held(instance: number): Pick<AcceptedEntry, 'ballot' | 'value'> | null {
+  entryAt(instance: number): Pick<AcceptedEntry, 'ballot' | 'value'> | null {
     return this.#state.entries.get(instance) ?? null;
   }
 
-  /** The instances from `from` to `through` for which `held` returns a value. */
-  heldWithin(from: number, through: number): number[] {
+  /** The instances from `from` to `through` for which `entryAt` returns a value. */
+  entriesWithin(from: number, through: number): number[] {
     return [...this.#state.entries.keys()].filter((instance) => from <= instance && instance <= through);
   }
 

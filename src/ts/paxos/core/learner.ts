@@ -143,15 +143,15 @@ export function onLearn(state: PaxosState, from: number, entries: readonly Accep
   const before = state.chosen_through;
   for (const { instance, ballot, value } of entries) {
     if (instance <= state.chosen_through) continue;
-    const held = state.entries.get(instance);
-    if (held !== undefined && originOf(held.value) === originOf(value)) {
-      held.chosen = true;
+    const existing = state.entries.get(instance);
+    if (existing !== undefined && originOf(existing.value) === originOf(value)) {
+      existing.chosen = true;
       continue;
     }
-    assert(held?.chosen !== true, 'only one value may be chosen for an instance');
+    assert(existing?.chosen !== true, 'only one value may be chosen for an instance');
     // A higher ballot chose a different value. If this leader announced a commit index that covers the instance, its
     // followers would apply the value that it proposed, so it must step down.
-    if (held !== undefined && proposedUpTo(state, instance)) stepDown(state);
+    if (existing !== undefined && proposedUpTo(state, instance)) stepDown(state);
     state.putEntry(instance, { ballot, value, durable: false, chosen: true });
     state.learned_bytes += value.length;
     state.write(

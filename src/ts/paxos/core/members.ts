@@ -152,13 +152,13 @@ export class Members {
   }
 
   /**
-   * Whether `holds` is true for every configuration in effect above `through`. Runs on each step, so it builds no
+   * Whether `predicate` is true for every configuration in effect above `through`. Runs on each step, so it builds no
    * array.
    */
-  #everyAbove(through: number, holds: (set: VoterSet) => boolean): boolean {
+  #everyAbove(through: number, predicate: (set: VoterSet) => boolean): boolean {
     for (let index = this.#firstAbove(through); index < this.#list.length; index += 1) {
       const set = this.#list[index];
-      if (set !== undefined && !holds(set)) return false;
+      if (set !== undefined && !predicate(set)) return false;
     }
     return true;
   }

@@ -25,7 +25,7 @@ export interface PeerRouterOptions {
   readonly logger: Logger;
   readonly runtime: Pick<Runtime, 'monotonic_ms' | 'after'>;
   /** See `NodeLimits`. */
-  readonly held_bytes_max: number;
+  readonly deferred_bytes_max: number;
   /**
    * Whether a group is suspended to install a checkpoint or to fetch damaged entries. The core of a suspended group may
    * not know its own member id.
@@ -60,7 +60,7 @@ export class PeerRouter {
     this.#options = options;
     this.#spares = new SpareFollowers({
       runtime: options.runtime,
-      held_bytes_max: options.held_bytes_max,
+      deferred_bytes_max: options.deferred_bytes_max,
       isChosen: (group, instance) => instance <= (options.groups[group]?.chosen_through ?? 0),
       send: (replica, message) => this.connections?.send(replica, message),
       flushConnections: () => this.connections?.flush(),
@@ -103,7 +103,7 @@ export class PeerRouter {
     return replica === 'self' ? this.#options.isLowOnSpace() : this.#full_replicas.has(replica);
   }
 
-  /** Queues a message to member `to`. The next flush of the connections sends it, unless `SpareFollowers` holds it. */
+  /** Queues a message to member `to`. The next flush of the connections sends it, unless `SpareFollowers` defers it. */
   send(group: number, to: number, message: PeerMessage): void {
     const replica = replicaNumberOf(to);
     // A joining replica fetches chosen values, so proposals would only add to its load.

@@ -17,7 +17,7 @@ import { Backfill } from './backfill.js';
 export interface PendingInstallOptions {
   readonly log: LogEngine;
   readonly group: number;
-  readonly core: Pick<Group, 'applied_through' | 'chosen_through' | 'held' | 'heldWithin'>;
+  readonly core: Pick<Group, 'applied_through' | 'chosen_through' | 'entryAt' | 'entriesWithin'>;
   /** The checkpoint needs the entries from `first_needed` through `instance`. */
   readonly first_needed: number;
   readonly instance: number;
@@ -34,11 +34,11 @@ export interface PendingInstallOptions {
 
 /**
  * Fetches the log entries that a received checkpoint needs. The group keeps acting as an acceptor meanwhile, so that
- * the transfer does not hold up a quorum. Therefore no accepted value may be overwritten yet:
+ * the transfer does not delay a quorum. Therefore no accepted value may be overwritten yet:
  *
  * - If this replica has accepted nothing for an instance, the fetched entry is written at once, with `MARK_LEARNED`
  *   (chosen, but never accepted here).
- * - Otherwise the chosen value is held in memory. `writeChosen` writes it once the group is suspended, just before the
+ * - Otherwise the chosen value stays in memory. `writeChosen` writes it once the group is suspended, just before the
  *   checkpoint.
  */
 export class PendingInstall {
@@ -80,19 +80,19 @@ export class PendingInstall {
 
   /**
    * Call this once the group is suspended. Returns false if the core has meanwhile accepted a value for an instance
-   * whose chosen value is not held here. In that case, call `fetchMissing` again.
+   * whose chosen value is not kept here. In that case, call `fetchMissing` again.
    */
   isStillComplete(): boolean {
     const { core, first_needed, instance } = this.#options;
-    const unconfirmed = core.heldWithin(first_needed, instance).filter((held) => !this.#chosen.has(held));
-    for (const held of unconfirmed) this.#next = Math.min(this.#next, held);
+    const unconfirmed = core.entriesWithin(first_needed, instance).filter((each) => !this.#chosen.has(each));
+    for (const each of unconfirmed) this.#next = Math.min(this.#next, each);
     return unconfirmed.length === 0;
   }
 
   /** Overwrites the core's accepted values with the chosen ones. The group must be suspended and its writes durable. */
   async writeChosen(): Promise<void> {
     const { log, core, first_needed, instance } = this.#options;
-    const records = core.heldWithin(first_needed, instance).flatMap((held) => this.#recordOf(held));
+    const records = core.entriesWithin(first_needed, instance).flatMap((each) => this.#recordOf(each));
     await Promise.all(records.map((record) => appendDurably(log, [record])));
   }
 
@@ -139,7 +139,7 @@ export class PendingInstall {
         shouldWrite: (entry) => {
           // The core applied this instance after the scan. Its record may be a vote, which must not be overwritten.
           if (entry.instance > this.#applied_through && entry.instance <= core.applied_through) return false;
-          if (core.held(entry.instance) === null) return true;
+          if (core.entryAt(entry.instance) === null) return true;
           this.#chosen.set(entry.instance, entry);
           return false;
         },
@@ -168,7 +168,7 @@ export class PendingInstall {
         return { from: missing, through: entry.instance - 1 };
       }
       // An earlier install marked this entry as chosen, then was interrupted by a crash or a full disk.
-      if (isMarkedChosen(entry) && core.held(entry.instance) !== null) this.#chosen.set(entry.instance, entry);
+      if (isMarkedChosen(entry) && core.entryAt(entry.instance) !== null) this.#chosen.set(entry.instance, entry);
       if (missing === null) this.#next = entry.instance + 1;
     }
     if (missing === null && this.#next > instance) return null;
@@ -182,11 +182,11 @@ export class PendingInstall {
 
   #recordOf(instance: number): LogRecord[] {
     const { core, group } = this.#options;
-    const held = core.held(instance);
+    const accepted = core.entryAt(instance);
     const chosen = this.#chosen.get(instance);
-    if (held === null || chosen === undefined) return [];
+    if (accepted === null || chosen === undefined) return [];
     // If this replica accepted the chosen value, keep its ballot: the vote may belong to the deciding majority.
-    const { ballot, value } = originOf(held.value) === originOf(chosen.value) ? held : chosen;
+    const { ballot, value } = originOf(accepted.value) === originOf(chosen.value) ? accepted : chosen;
     return [recordOf(group, { type: 'entry', instance, ballot, chosen_through: instance + MARK_ACCEPTED, value })];
   }
 }

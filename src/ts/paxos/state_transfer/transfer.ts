@@ -59,7 +59,7 @@ export class SnapshotSender {
   readonly #onUnreadable: (group: number, error: unknown) => void;
   readonly #options: SnapshotSenderOptions;
   readonly #streams = new Map<string, Stream>();
-  /** The time at which the parts sent so far have used up their share of the rate limit. */
+  /** The time at which the parts sent so far have used up their part of the rate limit. */
   #free_at_ms = Number.NEGATIVE_INFINITY;
 
   /** `onUnreadable` is called when a local checkpoint cannot be read. */

@@ -388,7 +388,7 @@ export class Sender {
       // otherwise hold back later batches.
       if (!pending.maybe_stored) this.#settle(pending);
     }
-    for (const pending of later) pending.fail(heldBackError(error), error);
+    for (const pending of later) pending.fail(blockedError(error), error);
     if (error.outcome_unknown && this.#sequences?.deduplicating_stores.has(store_id) === true) {
       // Retry on the same queue, which can deduplicate and may have a new master by then. With `retry_unknown` the
       // caller accepts duplicates, so unpin the item after one such retry instead of waiting for a hung store.
@@ -496,7 +496,7 @@ function unexpectedError(cause: unknown): EnqueueError {
 }
 
 /** Makes the error for items that were not sent because an earlier Add to their queue failed. */
-function heldBackError(error: EnqueueError): EnqueueError {
+function blockedError(error: EnqueueError): EnqueueError {
   const message = `not sent, because an earlier item for the same queue failed: ${error.message}`;
   return new EnqueueError(error.ret, message, { code: error.code, cause: error });
 }

@@ -16,8 +16,8 @@ export const ROTATION_MS = 24 * 3_600_000;
 export const ROTATION_MS_MAX = 30 * ROTATION_MS;
 /** The most replaced secrets that still sign. Each costs an HMAC of every request. */
 export const REPLACED_SECRETS_MAX = 4;
-/** How long a gateway's claim on a group lasts unless the gateway renews it. */
-export const PUSH_CLAIM_MS = 5_000;
+/** How long the assignment of a group to a gateway lasts unless the gateway renews it. */
+export const PUSH_ASSIGNMENT_MS = 5_000;
 /** The start of every secret. The rest is the signing key in base64. */
 export const SECRET_PREFIX = 'whsec_';
 

@@ -2,17 +2,17 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { RetCode } from '../../protocol/ret_code.js';
 import type { RpcMethod } from '../../rpc/server/server.js';
 
-/** The longest time that a request is held. It is well below the 5 s after which a C++ client gives up on a reply. */
-const HOLD_MS_MAX = 2_000;
+/** The longest time that a request is parked. It is well below the 5 s after which a C++ client gives up on a reply. */
+const PARK_MS_MAX = 2_000;
 const POLL_MS = 2;
 
 /**
- * Holds requests during a leadership transfer. A C++ client tries each replica about once without pausing, so it would
+ * Parks requests during a leadership transfer. A C++ client tries each replica about once without pausing, so it would
  * use up its attempts in the few milliseconds in which a Paxos group has no master.
  */
-export class HeldRequests {
+export class ParkedRequests {
   readonly #awaitsSuccessor: (within_ms: number) => boolean;
-  /** The wait that all held requests share. */
+  /** The wait that all parked requests share. */
   #waiting: Promise<void> | null = null;
 
   /** `awaitsSuccessor` returns whether a transfer within that time has left a Paxos group without a master. */
@@ -27,12 +27,12 @@ export class HeldRequests {
       for (;;) {
         const answer = await method(body, caller);
         const is_refused = answer.result === RetCode.NOT_MASTER || answer.result === RetCode.NO_MASTER;
-        if (!is_refused || !this.#awaitsSuccessor(HOLD_MS_MAX)) return answer;
-        until_ms ??= performance.now() + HOLD_MS_MAX;
+        if (!is_refused || !this.#awaitsSuccessor(PARK_MS_MAX)) return answer;
+        until_ms ??= performance.now() + PARK_MS_MAX;
         do {
           if (performance.now() >= until_ms) return answer;
           await this.#pause();
-        } while (this.#awaitsSuccessor(HOLD_MS_MAX));
+        } while (this.#awaitsSuccessor(PARK_MS_MAX));
         if (caller.gone) return answer;
       }
     };

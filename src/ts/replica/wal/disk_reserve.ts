@@ -1,5 +1,5 @@
 /**
- * Holds disk space back for a log (docs/internals/checkpoints.md). A log shrinks only after further writes: the
+ * Reserves disk space for a log (docs/internals/checkpoints.md). A log shrinks only after further writes: the
  * commands that drain or delete messages, and then a checkpoint. The reserve file keeps the space for those from other
  * programs, and gives it up one segment at a time when the log finds the disk full.
  */
@@ -8,7 +8,7 @@ import type { Logger } from '../../common/diagnostics/logger.js';
 import { ThrottledLogger } from '../../common/diagnostics/throttled_logger.js';
 import { fileProblem, isDiskFull } from '../../common/files/disk.js';
 import { PhxError } from '../../errors.js';
-import { type LogEngine, type LogReserve, SMALL_CHECKPOINT_BYTES, type SpaceClaim } from '../../wal/engine.js';
+import { type LogEngine, type LogReserve, SMALL_CHECKPOINT_BYTES, type SpaceReservation } from '../../wal/engine.js';
 import { SEGMENT_BYTES_DEFAULT as SEGMENT_BYTES } from '../../wal/format/format.js';
 import type { ReserveFile } from './reserve_file.js';
 
@@ -39,7 +39,7 @@ export interface DiskReserveOptions {
   readonly logger: Logger;
 }
 
-interface Claim {
+interface Reservation {
   readonly bytes: number;
   readonly room_before: number;
   used_bytes: number;
@@ -59,7 +59,7 @@ export class DiskReserve implements LogReserve {
   #appended_bytes = 0;
   /** The size that the reserve file should have. */
   #file_bytes = 0;
-  #claim: Claim | null = null;
+  #reservation: Reservation | null = null;
   /** Since when the engine has lacked a segment although the reserve file has released no space. */
   #low_since_ms: number | null = null;
   /** Whether the reserve file could not grow into space that is reported as free, as under a quota. */
@@ -78,8 +78,8 @@ export class DiskReserve implements LogReserve {
   /** A checkpoint in progress does not lower the room, because it replaces an older one. */
   get room_bytes(): number {
     const room_bytes = Math.max(0, this.#room_bytes - this.#appended_bytes);
-    if (this.#claim === null) return room_bytes;
-    return Math.max(room_bytes, Math.min(room_bytes + this.#claim.used_bytes, this.#claim.room_before));
+    if (this.#reservation === null) return room_bytes;
+    return Math.max(room_bytes, Math.min(room_bytes + this.#reservation.used_bytes, this.#reservation.room_before));
   }
 
   keep(bytes: number): void {
@@ -87,20 +87,20 @@ export class DiskReserve implements LogReserve {
     this.check();
   }
 
-  claim(bytes: number): SpaceClaim | null {
+  reserveSpace(bytes: number): SpaceReservation | null {
     if (bytes <= SMALL_CHECKPOINT_BYTES) return { use: () => Promise.resolve(), release: () => undefined };
     this.#measure();
     if (this.#room_bytes < bytes + CHECKPOINT_MARGIN_BYTES) return null;
-    const claim = { bytes, room_before: this.room_bytes, used_bytes: 0, ends_at_ms: Number.POSITIVE_INFINITY };
-    this.#claim = claim;
+    const reservation = { bytes, room_before: this.room_bytes, used_bytes: 0, ends_at_ms: Number.POSITIVE_INFINITY };
+    this.#reservation = reservation;
     this.check();
     return {
       use: async (chunk_bytes) => {
         await this.#untilFits(chunk_bytes + CHECKPOINT_MARGIN_BYTES);
-        claim.used_bytes += chunk_bytes;
+        reservation.used_bytes += chunk_bytes;
       },
       release: () => {
-        claim.ends_at_ms = this.#options.now_ms() + REMOVAL_MS;
+        reservation.ends_at_ms = this.#options.now_ms() + REMOVAL_MS;
       },
     };
   }
@@ -134,7 +134,7 @@ export class DiskReserve implements LogReserve {
     const { low_on_space, tail_bytes } = engine;
     const { segments, disk_bytes } = engine.stats();
     this.#low_since_ms = low_on_space ? (this.#low_since_ms ?? now_ms()) : null;
-    if (this.#claim !== null && now_ms() >= this.#claim.ends_at_ms) this.#claim = null;
+    if (this.#reservation !== null && now_ms() >= this.#reservation.ends_at_ms) this.#reservation = null;
     const idle_bytes = Math.max(0, disk_bytes - segments * SEGMENT_BYTES);
     const retired_bytes = Math.max(0, idle_bytes - SEGMENT_BYTES);
     const free_bytes = this.#options.freeBytes();
@@ -146,23 +146,23 @@ export class DiskReserve implements LogReserve {
     this.#room_bytes = tail_bytes + next_bytes;
     this.#appended_bytes = 0;
     const wanted_bytes = this.#wanted_bytes ?? 0;
-    const lent_bytes = roundUpToSegments(this.#claim?.used_bytes ?? 0);
+    const lent_bytes = roundUpToSegments(this.#reservation?.used_bytes ?? 0);
     this.is_short = wanted_bytes > SEGMENT_BYTES && next_bytes + (this.is_short ? 0 : lent_bytes) < wanted_bytes;
 
-    // The rest decides the size of the reserve file. The spare holds the first segment of the reserve.
-    const held_bytes = segmentsIn(0);
-    const bytes_max = this.#wanted_bytes === null ? held_bytes : wanted_bytes - SEGMENT_BYTES;
-    const claim = this.#claim?.ends_at_ms === Number.POSITIVE_INFINITY ? this.#claim : null;
-    const claimed_bytes = claim === null ? 0 : roundUpToSegments(claim.bytes - claim.used_bytes);
-    const needed_bytes = Math.max(low_on_space ? SEGMENT_BYTES : 0, claimed_bytes - retired_bytes);
-    const may_grow = idle_bytes > 0 && claim === null && !low_on_space;
-    // Retired segment files also hold space. Their number changes often, so the reserve file never shrinks for them.
+    // The rest decides the size of the reserve file. The spare provides the first segment of the reserve.
+    const kept_bytes = segmentsIn(0);
+    const bytes_max = this.#wanted_bytes === null ? kept_bytes : wanted_bytes - SEGMENT_BYTES;
+    const reservation = this.#reservation?.ends_at_ms === Number.POSITIVE_INFINITY ? this.#reservation : null;
+    const reserved_bytes = reservation === null ? 0 : roundUpToSegments(reservation.bytes - reservation.used_bytes);
+    const needed_bytes = Math.max(low_on_space ? SEGMENT_BYTES : 0, reserved_bytes - retired_bytes);
+    const may_grow = idle_bytes > 0 && reservation === null && !low_on_space;
+    // Retired segment files also take space. Their number changes often, so the reserve file never shrinks for them.
     const bytes = may_grow
-      ? Math.min(Math.max(held_bytes, bytes_max - retired_bytes), segmentsIn(free_bytes))
-      : Math.min(held_bytes, usable_bytes - needed_bytes);
+      ? Math.min(Math.max(kept_bytes, bytes_max - retired_bytes), segmentsIn(free_bytes))
+      : Math.min(kept_bytes, usable_bytes - needed_bytes);
     this.#file_bytes = (Math.max(0, Math.min(bytes, bytes_max)) / SEGMENT_BYTES) * SEGMENT_FILE_BYTES;
     // An unfinished segment of the file is kept while the engine prepares a spare.
-    if (!may_grow && needed_bytes === 0 && held_bytes < bytes_max) this.#file_bytes = file.bytes;
+    if (!may_grow && needed_bytes === 0 && kept_bytes < bytes_max) this.#file_bytes = file.bytes;
     if (may_grow && file.bytes >= this.#file_bytes) this.#is_over_quota = false;
   }
 

@@ -18,8 +18,8 @@ import { withReserve } from './reserving_log.js';
  * at once, and the log fills about as many before the next checkpoint.
  */
 const RETIRED_SEGMENTS_MAX = 32;
-/** On a small disk, those files take at most this share, so that a drained disk does not look full. */
-const RETIRED_SHARE_MAX = 1 / 16;
+/** On a small disk, those files take at most this fraction, so that a drained disk does not look full. */
+const RETIRED_FRACTION_MAX = 1 / 16;
 
 /** The process-level options for opening a log. */
 export interface OpenLogOptions {
@@ -56,7 +56,7 @@ export async function openReplicaLog(
       folder,
       identity: logIdentity(identity),
       sync: !unsafe_no_sync,
-      retired_max: Math.min(RETIRED_SEGMENTS_MAX, Math.ceil(disk_segments * RETIRED_SHARE_MAX)),
+      retired_max: Math.min(RETIRED_SEGMENTS_MAX, Math.ceil(disk_segments * RETIRED_FRACTION_MAX)),
     });
   const log = await (repair?.folder === folder
     ? repair.open(openEngine, startupCorrectionPolicy(identity.groups))

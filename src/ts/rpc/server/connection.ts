@@ -57,7 +57,7 @@ export class Connection implements RpcCaller {
   readonly #reservations = new Set<() => void>();
   #slots: ReplySlot[] = [];
   /** The size of the reply bodies that have not been written to the socket yet. */
-  #held_bytes = 0;
+  #used_bytes = 0;
   /** The number of requests that wait for a later event loop turn. Reading is paused while there are any. */
   #pauses = 0;
   /** Reading is paused because the client does not read its replies, or has too many pending. */
@@ -72,7 +72,7 @@ export class Connection implements RpcCaller {
     this.#budget = budget;
     this.#large_replies = large_replies;
     socket.once('close', () => {
-      this.#release(this.#held_bytes);
+      this.#release(this.#used_bytes);
       this.#notifyGone();
     });
     socket.once('end', () => {
@@ -149,8 +149,8 @@ export class Connection implements RpcCaller {
   send(slot: ReplySlot, reply: Reply): void {
     if (this.#socket.destroyed) return;
     slot.reply = reply;
-    this.#held_bytes += reply.body_bytes;
-    this.#budget.hold(reply.body_bytes);
+    this.#used_bytes += reply.body_bytes;
+    this.#budget.charge(reply.body_bytes);
     // Deferring the flush lets other replies from this tick share the write.
     if (this.#slots[0] === slot) process.nextTick(() => this.#flush());
   }
@@ -206,10 +206,10 @@ export class Connection implements RpcCaller {
   }
 
   #release(bytes: number): void {
-    const released = Math.min(bytes, this.#held_bytes);
-    this.#held_bytes -= released;
+    const released = Math.min(bytes, this.#used_bytes);
+    this.#used_bytes -= released;
     this.#budget.release(released);
-    if (this.#reservations.size === 0 || this.#held_bytes > 0) return;
+    if (this.#reservations.size === 0 || this.#used_bytes > 0) return;
     for (const end of this.#reservations) end();
   }
 }

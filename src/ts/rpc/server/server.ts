@@ -216,7 +216,7 @@ export class RpcServer {
     return {
       connections: this.#connections.size,
       requests_in_work: this.#requests_in_flight,
-      buffered_bytes: this.#budget.held_bytes,
+      buffered_bytes: this.#budget.used_bytes,
       requests: this.#requests,
       overloads: this.#overloads,
       oversized: this.#oversized,

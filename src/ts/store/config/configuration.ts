@@ -129,13 +129,13 @@ export class StoreConfiguration {
     return this.#source.state;
   }
 
-  /** Returns checkpoint options whose `held_instances_max` follows reloads. */
+  /** Returns checkpoint options whose `retained_instances_max` follows reloads. */
   liveCheckpointOptions(): CheckpointOptions {
     const current = (): CheckpointOptions => checkpointOptions(this.topic, this.#options.groups);
     return {
       ...current(),
-      get held_instances_max() {
-        return current().held_instances_max;
+      get retained_instances_max() {
+        return current().retained_instances_max;
       },
     };
   }

@@ -8,7 +8,7 @@ import { SMALL_CHECKPOINT_BYTES } from '../../wal/engine.js';
 /** Maximum size of a request without its items and their framing. */
 const ENVELOPE_BYTES_MAX = 64 * 1024;
 /** Bytes of log that a store keeps for lagging replicas, summed over its Paxos groups. */
-const HELD_BYTES_MAX = 512 * 1024 * 1024;
+const RETAINED_BYTES_MAX = 512 * 1024 * 1024;
 
 /**
  * The largest body of an Add with `items_byte_size_limit` bytes of items. The protobuf tag and length of each item add
@@ -41,8 +41,8 @@ export function coreOptions(topic: Topic, groups: number): CoreOptions {
 export function checkpointOptions(topic: Topic, groups: number): CheckpointOptions {
   return {
     ...DEFAULT_CHECKPOINT_OPTIONS,
-    held_instances_max: Math.max(0, topic.store_paxos_hold_log_count),
-    held_bytes_max: HELD_BYTES_MAX / groups,
+    retained_instances_max: Math.max(0, topic.store_paxos_hold_log_count),
+    retained_bytes_max: RETAINED_BYTES_MAX / groups,
     // The disk budget asks for the larger ones.
     full_disk_bytes_max: SMALL_CHECKPOINT_BYTES,
   };

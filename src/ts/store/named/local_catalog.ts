@@ -18,7 +18,7 @@ export interface PartitionSource {
 }
 
 /** A partition that may serve, and the epoch of its placement. */
-interface Held {
+interface LocalPartition {
   readonly partition: Partition;
   readonly epoch: number;
 }
@@ -30,7 +30,7 @@ export class PartitionCatalog implements LocalCatalog {
   readonly #environment: Environment;
   readonly #made = new WeakSet<QueueEntry>();
   /** By the name of the queue. */
-  #held: Map<string, Held[]> | undefined;
+  #by_name: Map<string, LocalPartition[]> | undefined;
 
   constructor(environment: Environment) {
     this.#environment = environment;
@@ -46,10 +46,10 @@ export class PartitionCatalog implements LocalCatalog {
     const [newest] = named
       .map(({ partition }) => partition)
       .sort((one, other) => other.queue.version - one.queue.version);
-    const held = named.filter(({ partition }) => partition.queue.queue_uid === newest?.queue.queue_uid);
-    if (newest === undefined || held.length !== newest.settings.partitions) return undefined;
+    const local = named.filter(({ partition }) => partition.queue.queue_uid === newest?.queue.queue_uid);
+    if (newest === undefined || local.length !== newest.settings.partitions) return undefined;
     const store_id = this.source?.store_id ?? 0;
-    const placements = held
+    const placements = local
       .map(({ partition: { queue_id, index }, epoch }) => placementAt({ store_id, queue_id }, index, epoch))
       .sort((one, other) => one.index - other.index);
     const entry = {
@@ -65,20 +65,20 @@ export class PartitionCatalog implements LocalCatalog {
     return this.#made.has(entry);
   }
 
-  #list(): ReadonlyMap<string, readonly Held[]> {
-    if (this.#held !== undefined) return this.#held;
-    const by_name = new Map<string, Held[]>();
+  #list(): ReadonlyMap<string, readonly LocalPartition[]> {
+    if (this.#by_name !== undefined) return this.#by_name;
+    const by_name = new Map<string, LocalPartition[]>();
     for (const state of this.source?.states() ?? []) {
       for (const partition of state.serving()) {
         const { queue, queue_id } = partition;
-        const held = by_name.get(queue.name) ?? [];
-        held.push({ partition, epoch: state.placements.find({ queue_uid: queue.queue_uid, queue_id })?.epoch ?? 0 });
-        by_name.set(queue.name, held);
+        const local = by_name.get(queue.name) ?? [];
+        local.push({ partition, epoch: state.placements.find({ queue_uid: queue.queue_uid, queue_id })?.epoch ?? 0 });
+        by_name.set(queue.name, local);
       }
     }
-    this.#held = by_name;
+    this.#by_name = by_name;
     this.#environment.after(REUSE_MS, () => {
-      this.#held = undefined;
+      this.#by_name = undefined;
     });
     return by_name;
   }

@@ -13,7 +13,7 @@ import type { LeaseGroup } from './replicated/leases/lease_group.js';
 import type { Partition } from './replicated/leases/partition.js';
 import { GROUP_COUNTS, PARTITION_COUNTS } from './replicated/moves/event_counts.js';
 
-/** A gauge's name and help text, and the share of one partition. The share is undefined if its feature is unused. */
+/** A gauge's name and help text, and the part of one partition. The part is undefined if its feature is unused. */
 type GaugeEntry<Subject extends unknown[]> = readonly [string, string, (...subject: Subject) => number | undefined];
 
 const QUEUE_GAUGES: readonly GaugeEntry<[partition: Partition, wall_ms: number]>[] = [
@@ -141,8 +141,9 @@ export function observeNamedQueues(metrics: ReplicaMetrics, { context, status, w
   metrics.gauge('phxqueue_store_queue_memory_limit_bytes', limit_help, [], (set) =>
     set(context.memory.limits.state_bytes_max),
   );
-  const hold_help = '1 while the store is held after a restore, and delivers nothing until "phxqueue backup resume"';
-  metrics.gauge('phxqueue_store_restore_hold', hold_help, [], (set) =>
+  const restore_hold_help =
+    '1 while the store is held after a restore, and delivers nothing until "phxqueue backup resume"';
+  metrics.gauge('phxqueue_store_restore_hold', restore_hold_help, [], (set) =>
     set(Number(context.options.machine.paxos_groups.some(({ id }) => context.hasRestoreHold(id)))),
   );
   const waits_help = 'Callers that wait for the outcome of a message';
@@ -162,11 +163,11 @@ function observeStates({ perQueue, perGroup }: Registrar, context: QueueContext)
   }
   for (const [name, help, read] of GROUP_GAUGES) {
     perGroup({ type: 'gauge', name, help }, ({ partitions }, { group_id }) => {
-      const readShare = (partition: Partition): number | undefined => {
+      const readPart = (partition: Partition): number | undefined => {
         const group = partition.groups.get(group_id);
         return group && read(partition, group, wallMs(partition));
       };
-      return combine(partitions, readShare, mergeOf(name));
+      return combine(partitions, readPart, mergeOf(name));
     });
   }
 }
@@ -182,11 +183,11 @@ function observeCounts({ perQueue, perGroup }: Registrar): void {
   for (const [name, read] of Object.entries(GROUP_COUNTS)) {
     const definition = { type: 'counter', name: `${name}_total`, help: GROUP_COUNTER_HELP[name] ?? '' } as const;
     perGroup(definition, ({ partitions, placements }, { group_id }) => {
-      const readShare = ({ groups }: Partition): number | undefined => {
+      const readPart = ({ groups }: Partition): number | undefined => {
         const group = groups.get(group_id);
         return group && read(group);
       };
-      return inThisStore(combine(partitions, readShare, add), placements, name, group_id);
+      return inThisStore(combine(partitions, readPart, add), placements, name, group_id);
     });
   }
 }
@@ -223,7 +224,7 @@ function inThisStore(
   return result;
 }
 
-/** Merges the shares of the partitions. Returns undefined if none has a share. */
+/** Merges the parts of the partitions. Returns undefined if none has a part. */
 function combine(
   partitions: readonly Partition[],
   read: (partition: Partition) => number | undefined,
@@ -231,8 +232,8 @@ function combine(
 ): number | undefined {
   let total: number | undefined;
   for (const partition of partitions) {
-    const share = read(partition);
-    if (share !== undefined) total = total === undefined ? share : merge(total, share);
+    const part = read(partition);
+    if (part !== undefined) total = total === undefined ? part : merge(total, part);
   }
   return total;
 }

@@ -60,7 +60,7 @@ export class QueueLimits {
     const fullest = (ratioOf: (partition: Partition) => number): number => Math.max(...partitions.map(ratioOf));
     const dedupRatio = (each: Partition): number =>
       each.dedup.count / context.stateLimits(context.paxosGroupOf(each)).dedup_ids_max;
-    const { memory, heap, state } = context.memory.usedShares(account);
+    const { memory, heap, state } = context.memory.usedFractions(account);
     const shares_move = partitions.every((each) => context.hasFeature(context.paxosGroupOf(each), 'moving_shares'));
     return [
       usage('max_bytes', shares_move ? maxBytesRatio(partitions) : fullest((each) => maxBytesRatio([each]))),

@@ -221,7 +221,7 @@ export class QueueService {
     if (lists_messages) return reserveReply(caller, target, BATCH_BYTES_MAX).then(handle);
     if (!this.#sends.hasRoom(target.queue_uid))
       throw new QueueError('overloaded', 'the store has too many large sends in flight: try again later');
-    this.#sends.hold(target.queue_uid, size);
+    this.#sends.charge(target.queue_uid, size);
     const turn = decodeMessages?.() ?? (size > ONE_TURN_SEND_BYTES_MAX ? this.#laterTurn?.() : undefined);
     return (turn?.then(handle) ?? handle()).finally(() => this.#sends.release(target.queue_uid, size));
   }

@@ -38,7 +38,7 @@ export interface NumberedQueuesOptions {
   /** Whether lease groups get copies of all items of a queue. */
   readonly isCopied: (queue_id: number) => boolean;
   /** The queues whose items must stay, because their lease groups have no partition yet. */
-  readonly heldQueues: () => ReadonlySet<number>;
+  readonly retainedQueues: () => ReadonlySet<number>;
 }
 
 /**
@@ -174,7 +174,7 @@ export class NumberedQueues {
       machine,
       groupsOf: (queue_id) => view.groupsOf(queue_id),
       stranded: this.stranded,
-      held_queues: this.#options.heldQueues(),
+      retained_queues: this.#options.retainedQueues(),
       limits: retentionLimits(topic, node.groups),
       appliedThrough: (group) => node.appliedThrough(group),
       now_ms: storeTime({ log: node, machine }),

@@ -182,8 +182,11 @@ export class DiskBudget {
     const replaced_bytes = Math.min(this.#lastCheckpointBytes(group), last?.state_bytes ?? Number.POSITIVE_INFINITY);
     const released_bytes = obsolete_bytes - (last?.obsolete_bytes ?? 0);
     const gain_bytes = released_bytes + Math.max(0, replaced_bytes - state_bytes);
-    const share_bytes = Math.max(state_bytes / (is_urgent ? 4 : 1), Math.min(8 * state_bytes, CARRY_BYTES_MIN / 2));
-    if (gain_bytes < Math.max(GAIN_BYTES_MIN, share_bytes)) return false;
+    const worthwhile_bytes = Math.max(
+      state_bytes / (is_urgent ? 4 : 1),
+      Math.min(8 * state_bytes, CARRY_BYTES_MIN / 2),
+    );
+    if (gain_bytes < Math.max(GAIN_BYTES_MIN, worthwhile_bytes)) return false;
     // The segments at both ends of the released entries may stay.
     const pays = released_bytes >= this.#total_bytes + 2 * SEGMENT_BYTES;
     if (!spares_drain && !pays && state_bytes > SMALL_CHECKPOINT_BYTES) return false;

@@ -4,7 +4,7 @@ import { LIMIT_REMEDIES, type LimitStatus, type LimitUsage } from '../../protoco
 /** A refusal is reported for this long, and logged at most this often. */
 const REPORT_MS = 60_000;
 /** The report ends earlier once the usage has fallen below this part of what it was. */
-const RECOVERED_SHARE = 0.9;
+const RECOVERED_FRACTION = 0.9;
 
 /** Logs and remembers the limits at which this replica has refused sends. Their usage alone does not show that. */
 export class LimitRefusals {
@@ -42,7 +42,7 @@ export class LimitRefusals {
   statusOf(usage: LimitUsage): LimitStatus {
     const last = this.#recent.get(keyOf(usage));
     const is_recent = last !== undefined && this.#now_ms() - last.refused_ms < REPORT_MS;
-    return { is_refusing: is_recent && usage.ratio >= RECOVERED_SHARE * last.ratio, ...usage };
+    return { is_refusing: is_recent && usage.ratio >= RECOVERED_FRACTION * last.ratio, ...usage };
   }
 }
 

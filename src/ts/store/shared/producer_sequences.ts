@@ -8,7 +8,7 @@
  * the commands' timestamps, so that all replicas agree.
  *
  * Below feature level 3, the least recently seen producers are evicted, and their resent items are appended again. The
- * first command that names an owner switches to shares (sequence_quotas.ts): a producer is then evicted only to make
+ * first command that names an owner switches to quotas (sequence_quotas.ts): a producer is then evicted only to make
  * room, and `isForgotten` tells when an item may be a duplicate of an evicted one.
  *
  * The snapshot section "sequences" lists the least recently seen producer first:
@@ -16,9 +16,9 @@
  *   producers u32 | time_ms u64 | producers x (producer u64, queue i32, seen_ms u64, settled_below u64, open u32,
  *   open x (sequence u64, cursor u64))
  *
- * With shares, it is:
+ * With quotas, it is:
  *
- *   0xffffffff u32 | time_ms u64 | forgotten_ms u64 | shares u32 | shares x (owner u32, forgotten_ms u64) |
+ *   0xffffffff u32 | time_ms u64 | forgotten_ms u64 | quotas u32 | quotas x (owner u32, forgotten_ms u64) |
  *   producers u32 | producers x (producer u64, queue i32, seen_ms u64, settled_below u64, owner u32,
  *   forgotten_below u64, forgotten_ms u64, runs u32, runs x (first u64, items u32, cursor u64))
  */
@@ -27,7 +27,7 @@ import type { AddSequences, SequenceRun } from '../../protocol/add_sequences.js'
 import { CURSOR_NONE } from './cursor.js';
 import { cursorIn, OpenSequences } from './open_sequences.js';
 import { SectionReader, SectionWriter } from './sections.js';
-import { type ProducerState, SequenceShares } from './sequence_quotas.js';
+import { type ProducerState, SequenceQuotas } from './sequence_quotas.js';
 
 /** Bounds on the deduplication state of one Paxos group. */
 export interface SequenceLimits {
@@ -35,9 +35,9 @@ export interface SequenceLimits {
   readonly producers_max: number;
   /** Maximum open sequence numbers of one producer in one queue. Beyond it, the lowest are treated as settled. */
   readonly open_max: number;
-  /** Maximum open sequence numbers in total. With shares, a run of consecutive numbers counts as one. */
+  /** Maximum open sequence numbers in total. With quotas, a run of consecutive numbers counts as one. */
   readonly open_total_max: number;
-  /** A producer that has been idle for longer than this is evicted. With shares, it is only evicted first. */
+  /** A producer that has been idle for longer than this is evicted. With quotas, it is only evicted first. */
   readonly idle_ms_max: number;
 }
 
@@ -55,9 +55,9 @@ export const SEQUENCE_LIMITS: SequenceLimits = {
 const HEADER_BYTES = 12;
 const PRODUCER_BYTES = 32;
 const OPEN_BYTES = 16;
-/** Takes the place of the number of producers in a section with shares. */
-const SHARES_MARK = 0xffff_ffff;
-const SHARES_BYTES = { header: 28, share: 12, producer: 52, run: 20 } as const;
+/** Takes the place of the number of producers in a section with quotas. */
+const QUOTAS_MARK = 0xffff_ffff;
+const QUOTAS_BYTES = { header: 28, quota: 12, producer: 52, run: 20 } as const;
 
 /** The outcome for consecutive items of a command. */
 export interface Taken {
@@ -75,7 +75,7 @@ export class GroupSequences {
   readonly #producers = new Map<string, ProducerState>();
   #open_total = 0;
   #time_ms = 0;
-  #shares: SequenceShares | null = null;
+  #quotas: SequenceQuotas | null = null;
 
   constructor(limits = SEQUENCE_LIMITS) {
     this.#limits = limits;
@@ -103,7 +103,7 @@ export class GroupSequences {
     append: (position: number, items: number) => number,
     owner?: number,
   ): Taken[] {
-    if (owner !== undefined) this.#shares ??= this.#firstShares();
+    if (owner !== undefined) this.#quotas ??= this.#firstQuotas();
     const state = this.#touch(queue_id, producer, timestamp_ms, owner);
     const taken: Taken[] = [];
     let position = 0;
@@ -124,8 +124,8 @@ export class GroupSequences {
     this.#settle(state, settled_below);
     const { open_max } = this.#limits;
     if (state.open.size > open_max) this.#settle(state, state.open.lowestOf(open_max));
-    if (this.#shares === null) this.#evict(state);
-    else this.#evictByShare(this.#shares, state);
+    if (this.#quotas === null) this.#evict(state);
+    else this.#evictByQuota(this.#quotas, state);
     return taken;
   }
 
@@ -139,9 +139,9 @@ export class GroupSequences {
     owner: number,
     began_ms = Number.POSITIVE_INFINITY,
   ): boolean {
-    if (this.#shares === null) return false;
+    if (this.#quotas === null) return false;
     const state = this.#producers.get(keyOf(queue_id, producer));
-    const forgotten_ms = state?.forgotten_ms ?? this.#shares.forgottenMs(owner);
+    const forgotten_ms = state?.forgotten_ms ?? this.#quotas.forgottenMs(owner);
     const below =
       forgotten_ms > 0 && began_ms <= forgotten_ms ? Number.POSITIVE_INFINITY : (state?.forgotten_below ?? 0);
     const isUnknown = ({ first }: SequenceRun): boolean =>
@@ -163,7 +163,7 @@ export class GroupSequences {
   /** Lowers every time that is later than `to_ms` to it. A future time would make every repeated send look forgotten. */
   lowerTimes(to_ms: number): void {
     this.#time_ms = Math.min(this.#time_ms, to_ms);
-    this.#shares?.lowerTimes(to_ms);
+    this.#quotas?.lowerTimes(to_ms);
     for (const state of this.#producers.values()) {
       state.seen_ms = Math.min(state.seen_ms, to_ms);
       state.forgotten_ms = Math.min(state.forgotten_ms, to_ms);
@@ -175,31 +175,31 @@ export class GroupSequences {
     const selected = new GroupSequences(this.#limits);
     selected.#time_ms = this.#time_ms;
     for (const [key, state] of this.#producers) if (state.queue_id === queue_id) selected.#producers.set(key, state);
-    selected.#shares = selected.#firstShares();
-    selected.#shares.noteForgotten(owner, this.#shares?.forgottenMs(owner) ?? 0);
+    selected.#quotas = selected.#firstQuotas();
+    selected.#quotas.noteForgotten(owner, this.#quotas?.forgottenMs(owner) ?? 0);
     return selected;
   }
 
   /** Takes over the result of another Paxos group's `select`, under the partition's new number. */
   merge(other: GroupSequences, queue_id: number, owner: number): void {
-    this.#shares ??= this.#firstShares();
+    this.#quotas ??= this.#firstQuotas();
     this.#time_ms = Math.max(this.#time_ms, other.#time_ms);
-    const forgotten_ms = other.#shares?.forgottenMs(owner) ?? 0;
-    if (forgotten_ms > 0) this.#shares.noteForgotten(owner, forgotten_ms);
+    const forgotten_ms = other.#quotas?.forgottenMs(owner) ?? 0;
+    if (forgotten_ms > 0) this.#quotas.noteForgotten(owner, forgotten_ms);
     for (const moved of other.#producers.values()) {
       const [key, state] = [keyOf(queue_id, moved.producer), { ...moved, queue_id, owner }];
       // After a restore of the catalog, a deleted queue may have had this number.
       const stale = this.#producers.get(key);
-      if (stale !== undefined) this.#shares.remove(stale);
+      if (stale !== undefined) this.#quotas.remove(stale);
       this.#producers.delete(key);
       this.#producers.set(key, state);
       this.#open_total += state.open.size - (stale?.open.size ?? 0);
-      this.#evictByShare(this.#shares, state);
+      this.#evictByQuota(this.#quotas, state);
     }
   }
 
   encode(): Uint8Array {
-    if (this.#shares !== null) return this.#encodeShares(this.#shares);
+    if (this.#quotas !== null) return this.#encodeQuotas(this.#quotas);
     if (this.#time_ms === 0) return new Uint8Array(0);
     const writer = new SectionWriter(
       HEADER_BYTES + this.#producers.size * PRODUCER_BYTES + this.#open_total * OPEN_BYTES,
@@ -223,7 +223,7 @@ export class GroupSequences {
     const reader = new SectionReader(section, 'snapshot');
     const producers = reader.u32();
     group.#time_ms = reader.u64();
-    if (producers === SHARES_MARK) return group.#decodeShares(reader);
+    if (producers === QUOTAS_MARK) return group.#decodeQuotas(reader);
     for (let i = 0; i < producers; i += 1) {
       const producer = Buffer.from(reader.bytes(8)).toString('hex');
       const [queue_id, seen_ms, settled_below] = [reader.i32(), reader.u64(), reader.u64()];
@@ -243,11 +243,11 @@ export class GroupSequences {
     return group;
   }
 
-  #encodeShares(shares: SequenceShares): Uint8Array {
-    const { forgotten, all } = shares;
-    const { header, share, producer: producer_bytes, run } = SHARES_BYTES;
+  #encodeQuotas(quotas: SequenceQuotas): Uint8Array {
+    const { forgotten, all } = quotas;
+    const { header, quota, producer: producer_bytes, run } = QUOTAS_BYTES;
     const writer = new SectionWriter(
-      header + forgotten.length * share + this.producers * producer_bytes + all.runs * run,
+      header + forgotten.length * quota + this.producers * producer_bytes + all.runs * run,
     );
     writer.counted().u64(this.#time_ms).u64(all.forgotten_ms).u32(forgotten.length);
     for (const [owner, forgotten_ms] of forgotten) writer.u32(owner).u64(forgotten_ms);
@@ -257,15 +257,15 @@ export class GroupSequences {
       writer.u32(state.owner).u64(state.forgotten_below).u64(state.forgotten_ms).u32(state.open.runs.length);
       for (const { first, items, cursor } of state.open.runs) writer.u64(first).u32(items).u64(cursor);
     }
-    return writer.finish(SHARES_MARK);
+    return writer.finish(QUOTAS_MARK);
   }
 
-  #decodeShares(reader: SectionReader): this {
-    const shares = new SequenceShares();
-    this.#shares = shares;
+  #decodeQuotas(reader: SectionReader): this {
+    const quotas = new SequenceQuotas();
+    this.#quotas = quotas;
     const forgotten_ms = reader.u64();
-    for (let left = reader.u32(); left > 0; left -= 1) shares.noteForgotten(reader.u32(), reader.u64());
-    shares.all.forgotten_ms = forgotten_ms;
+    for (let left = reader.u32(); left > 0; left -= 1) quotas.noteForgotten(reader.u32(), reader.u64());
+    quotas.all.forgotten_ms = forgotten_ms;
     for (let left = reader.u32(); left > 0; left -= 1) {
       const state: ProducerState = {
         producer: Buffer.from(reader.bytes(8)).toString('hex'),
@@ -282,29 +282,29 @@ export class GroupSequences {
       }
       this.#producers.set(keyOf(state.queue_id, state.producer), state);
       this.#open_total += state.open.size;
-      shares.add(state);
+      quotas.add(state);
     }
     reader.end();
     return this;
   }
 
-  #firstShares(): SequenceShares {
-    const shares = new SequenceShares();
-    for (const state of this.#producers.values()) shares.add(state);
-    return shares;
+  #firstQuotas(): SequenceQuotas {
+    const quotas = new SequenceQuotas();
+    for (const state of this.#producers.values()) quotas.add(state);
+    return quotas;
   }
 
   #touch(queue_id: number, producer: string, timestamp_ms: number, owner: number | undefined): ProducerState {
     this.#time_ms = Math.max(this.#time_ms, timestamp_ms);
     const key = keyOf(queue_id, producer);
     let state = this.#producers.get(key);
-    if (state === undefined) state = newState(producer, queue_id, this.#shares?.forgottenMs(owner ?? queue_id >>> 0));
+    if (state === undefined) state = newState(producer, queue_id, this.#quotas?.forgottenMs(owner ?? queue_id >>> 0));
     else {
       this.#producers.delete(key);
-      this.#shares?.remove(state);
+      this.#quotas?.remove(state);
     }
     if (owner !== undefined && owner !== state.owner) {
-      this.#shares?.prune(state.owner);
+      this.#quotas?.prune(state.owner);
       state.owner = owner;
     }
     state.seen_ms = this.#time_ms;
@@ -331,21 +331,21 @@ export class GroupSequences {
   }
 
   /** Counts `current` again, and enforces the limits. A producer that loses its open numbers keeps their upper bound. */
-  #evictByShare(shares: SequenceShares, current: ProducerState): void {
+  #evictByQuota(quotas: SequenceQuotas, current: ProducerState): void {
     const { producers_max, open_total_max, idle_ms_max } = this.#limits;
     const idle_ms = this.#time_ms - idle_ms_max;
-    shares.add(current);
+    quotas.add(current);
     while (this.producers > producers_max) {
-      const state = shares.victim('producers', idle_ms) ?? current;
-      shares.remove(state);
-      shares.noteForgotten(state.owner, Math.max(1, state.seen_ms));
-      shares.prune(state.owner);
+      const state = quotas.victim('producers', idle_ms) ?? current;
+      quotas.remove(state);
+      quotas.noteForgotten(state.owner, Math.max(1, state.seen_ms));
+      quotas.prune(state.owner);
       this.#producers.delete(keyOf(state.queue_id, state.producer));
       this.#open_total -= state.open.size;
     }
-    while (shares.all.runs > open_total_max) {
-      const state = shares.victim('holders', idle_ms) ?? current;
-      shares.release(state);
+    while (quotas.all.runs > open_total_max) {
+      const state = quotas.victim('open_producers', idle_ms) ?? current;
+      quotas.release(state);
       state.forgotten_below = Math.max(state.forgotten_below, state.open.last + 1);
       this.#open_total -= state.open.settle(state.forgotten_below);
     }

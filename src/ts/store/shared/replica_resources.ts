@@ -7,7 +7,7 @@ import { fetchStatus, type ReplicaStatus, type StoreTarget } from '../../store_c
 
 /** How long a measurement waits for a replica, and the part of the free space that a move may take. */
 const ANSWER_MS = 1_000;
-const SPARE_SHARE = 0.8;
+const SPARE_FRACTION = 0.8;
 
 /** How much state of named queues a replica can hold. */
 export interface MemoryLimits {
@@ -68,7 +68,7 @@ export class ReplicaResources {
       free_bytes = Math.min(free_bytes, status?.free_bytes ?? free_bytes);
     });
     await Promise.race([Promise.all(asking), delay(ANSWER_MS, undefined, { ref: false })]);
-    return free_bytes * SPARE_SHARE;
+    return free_bytes * SPARE_FRACTION;
   }
 
   async #ask(peers: StoreTarget, addr: StoreTarget['addresses'][number]): Promise<ReplicaStatus | undefined> {

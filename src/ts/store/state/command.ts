@@ -6,7 +6,7 @@
  *                   | version 2 | the same, but items are deduplicated by their sequence numbers (dedup/state.ts)
  *                   | version 3 | timestamp_ms u64 | count u32 | count x number u64 | an Add request that holds the
  *                                 delayed items with these numbers, which have become due (delayed/state.ts)
- *                   | version 4 | as version 2, with a share of the deduplication state for each queue (feature level 3)
+ *                   | version 4 | as version 2, with a deduplication quota for each queue (feature level 3)
  *   CURSORS  kind 2 | version 1 | count u32 | count x (queue_id i32, consumer_group u8, prev u64)
  *                   | version 2 | count u32 | count x (the same, and a 92-byte mark: reconciliation/mark_bytes.ts)
  *
@@ -53,7 +53,7 @@ export const CommandKind = {
 const COMMAND_VERSION = 1;
 const SEQUENCED_ADD_VERSION = 2;
 const RELEASE_ADD_VERSION = 3;
-const SHARED_ADD_VERSION = 4;
+const QUOTA_ADD_VERSION = 4;
 const MARKED_CURSORS_VERSION = 2;
 const ADD_HEADER_BYTES = 10;
 const RELEASE_HEADER_BYTES = 14;
@@ -75,8 +75,8 @@ export interface AddCommand {
   readonly body_offset: number;
   /** Whether duplicate items are skipped, based on their sequence numbers. */
   readonly sequenced: boolean;
-  /** Whether the producer counts against its queue's share, and is refused if its numbers were evicted. */
-  readonly has_share: boolean;
+  /** Whether the producer counts against its queue's quota, and is refused if its numbers were evicted. */
+  readonly has_quota: boolean;
   /**
    * If the items are delayed items that became due, the number of each. An item that was already released is skipped.
    */
@@ -110,7 +110,7 @@ export const FEATURE_HANDLERS: ReadonlyMap<number, CommandHandler<FeatureCommand
 
 const ADD_FORMAT: CommandFormat<AddCommand> = {
   kind: CommandKind.add,
-  versions: [COMMAND_VERSION, SEQUENCED_ADD_VERSION, RELEASE_ADD_VERSION, SHARED_ADD_VERSION],
+  versions: [COMMAND_VERSION, SEQUENCED_ADD_VERSION, RELEASE_ADD_VERSION, QUOTA_ADD_VERSION],
   validate: addError,
   decode: decodeAdd,
 };
@@ -127,7 +127,7 @@ const CURSORS_FORMAT: CommandFormat<CursorsCommand> = {
  * is the feature level of the Paxos group.
  */
 export function encodeAdd(timestamp_ms: number, body: Uint8Array, sequenced = false, level = 0): Uint8Array[] {
-  const sequenced_version = hasFeature(level, 'producer_shares') ? SHARED_ADD_VERSION : SEQUENCED_ADD_VERSION;
+  const sequenced_version = hasFeature(level, 'producer_quotas') ? QUOTA_ADD_VERSION : SEQUENCED_ADD_VERSION;
   const header = Buffer.allocUnsafe(ADD_HEADER_BYTES);
   header.writeUInt8(CommandKind.add, 0);
   header.writeUInt8(sequenced ? sequenced_version : COMMAND_VERSION, 1);
@@ -227,8 +227,8 @@ function decodeAdd(view: Buffer): AddCommand {
     timestamp_ms: view.readUInt32LE(2) + view.readUInt32LE(6) * 2 ** 32,
     body: view.subarray(body_offset),
     body_offset,
-    sequenced: version === SEQUENCED_ADD_VERSION || version === SHARED_ADD_VERSION,
-    has_share: version === SHARED_ADD_VERSION,
+    sequenced: version === SEQUENCED_ADD_VERSION || version === QUOTA_ADD_VERSION,
+    has_quota: version === QUOTA_ADD_VERSION,
     released,
   };
 }

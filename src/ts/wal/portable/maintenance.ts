@@ -319,11 +319,11 @@ function rethrowAssertion(error: unknown): Error {
   return toError(error);
 }
 
-/** Whether the segment's file may be unlinked. If it has readers, it is first pinned open so that they can finish. */
+/** Whether the segment's file may be unlinked. If it has readers, it is first kept open so that they can finish. */
 async function canRemove({ file, readers }: Segment): Promise<boolean> {
   if (readers === 0) return true;
   try {
-    await file.hold();
+    await file.keepOpen();
     return true;
   } catch (error) {
     rethrowAssertion(error);

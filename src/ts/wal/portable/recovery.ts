@@ -169,7 +169,7 @@ class Recovery {
       await file.close();
       throw error;
     });
-    const segment_file = this.open_files.hold(path, file);
+    const segment_file = this.open_files.adopt(path, file);
     this.contents.addSegment(id, segment_file, size_bytes);
     if (this.buffer.length < size_bytes) this.buffer = Buffer.from(new ArrayBuffer(size_bytes));
     const content = this.buffer.subarray(0, size_bytes);
@@ -257,7 +257,7 @@ class Recovery {
     const file = await this.spares.take(id);
     this.spares.taken();
     const { folder, segment_bytes } = this.options;
-    this.contents.addSegment(id, this.open_files.hold(join(folder, segmentName(id)), file), segment_bytes);
+    this.contents.addSegment(id, this.open_files.adopt(join(folder, segmentName(id)), file), segment_bytes);
     return true;
   }
 

@@ -19,7 +19,7 @@ export class OpenFiles {
   }
 
   /** Wraps an open file, which stays open until it is released. */
-  hold(path: string, file: LogFile): SegmentFile {
+  adopt(path: string, file: LogFile): SegmentFile {
     return new SegmentFile(this, path, file);
   }
 
@@ -60,7 +60,7 @@ export class SegmentFile {
   private handle: LogFile | null;
   private opening: Promise<LogFile> | null = null;
   /** The file must stay open, because it is being written or is about to be unlinked. */
-  private held = true;
+  private is_kept_open = true;
   private reads = 0;
 
   constructor(pool: OpenFiles, path: string, handle: LogFile) {
@@ -69,9 +69,9 @@ export class SegmentFile {
     this.handle = handle;
   }
 
-  /** The open file. Available only while it is held. */
+  /** The open file. Available only while it is kept open. */
   get writable(): LogFile {
-    assert(this.held && this.handle !== null, 'the file is open');
+    assert(this.is_kept_open && this.handle !== null, 'the file is open');
     return this.handle;
   }
 
@@ -89,20 +89,20 @@ export class SegmentFile {
   }
 
   /** Opens the file and keeps it open, so that reads still work after it is unlinked. */
-  async hold(): Promise<void> {
-    this.held = true;
+  async keepOpen(): Promise<void> {
+    this.is_kept_open = true;
     this.pool.remove(this);
     try {
       await this.opened();
     } catch (error) {
-      this.held = false;
+      this.is_kept_open = false;
       throw error;
     }
   }
 
   /** Allows the pool to close the file. It must not be written afterwards. */
   async release(): Promise<void> {
-    this.held = false;
+    this.is_kept_open = false;
     await this.markIdle();
   }
 
@@ -115,7 +115,7 @@ export class SegmentFile {
   }
 
   private async markIdle(): Promise<void> {
-    if (this.reads === 0 && !this.held && this.handle !== null) await this.pool.add(this);
+    if (this.reads === 0 && !this.is_kept_open && this.handle !== null) await this.pool.add(this);
   }
 
   private async opened(): Promise<LogFile> {

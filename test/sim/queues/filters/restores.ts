@@ -63,7 +63,7 @@ export class FilterRestoreRun extends BackupRun {
   async #backUpBetweenSwitches(onFirstCut: (store: VirtualStore) => void) {
     const { moves } = this.cluster.connect();
     for (let left = BACKUP_ATTEMPTS_MAX; left > 0; left -= 1) {
-      const checkSwitches = await this.clock.finish(unlessPassing(moves.holdSwitches()));
+      const checkSwitches = await this.clock.finish(unlessPassing(moves.pauseSwitches()));
       if (checkSwitches === undefined) continue;
       const backups = await this.backUp(onFirstCut);
       if (!(await this.clock.finish(unlessPassing(checkSwitches().then(() => true))))) continue;

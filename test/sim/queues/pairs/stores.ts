@@ -48,7 +48,7 @@ export function upgrade(world: World): void {
 /** Takes the two cuts of each store while the other actions go on. Rejects if a partition has switched meanwhile. */
 export async function backUp(world: World): Promise<Backup[]> {
   const { faults, clock, client, cluster } = world;
-  const checkSwitches = await client.moves.holdSwitches();
+  const checkSwitches = await client.moves.pauseSwitches();
   const begun: Omit<Backup, 'second'>[] = [];
   for (const store of faults.pick([cluster.stores, cluster.stores.toReversed()])) {
     const first = store.log.appliedThrough(0);

@@ -30,7 +30,12 @@ async function throughput(
     replicas: 3,
     groups: 1,
     core,
-    limits: { ...drawn.limits, value_cache_bytes_max: 1_000_000, learn_bytes_max: 1_000_000, held_bytes_max: 16_384 },
+    limits: {
+      ...drawn.limits,
+      value_cache_bytes_max: 1_000_000,
+      learn_bytes_max: 1_000_000,
+      deferred_bytes_max: 16_384,
+    },
     faults: faultless((from, to) => round_trip_ms(from, to) / 2, SYNC_MS),
     load: {
       ...drawn.load,

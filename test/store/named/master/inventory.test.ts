@@ -6,7 +6,7 @@ import { EntryState } from '../../../../src/ts/protocol/queues/methods.js';
 import { placementAt, withPlacement } from '../../../../src/ts/protocol/queues/placement.js';
 import { DEFAULT_SETTINGS } from '../../../../src/ts/protocol/queues/settings.js';
 import { blankEntry, Directory } from '../../../../src/ts/store/named/master/catalog/directory.js';
-import { Holdings } from '../../../../src/ts/store/named/master/catalog/reconciliation.js';
+import { Inventory } from '../../../../src/ts/store/named/master/catalog/reconciliation.js';
 import { Catalog } from '../../../../src/ts/store/named/replicated/catalog/state.js';
 import { like } from '../../../support/like.js';
 
@@ -22,64 +22,64 @@ function directoryOf(...entries: QueueEntry[]): Directory {
   return new Directory(catalog, []);
 }
 
-function holdingsOf(...entries: QueueEntry[]): Holdings {
-  const holdings = new Holdings();
+function inventoryOf(...entries: QueueEntry[]): Inventory {
+  const inventory = new Inventory();
   const partitions = entries.map((queue) => ({ queue_id: queue.queue_uid, config: { queue, index: 0 } }));
-  holdings.add(2, [{ paxos_groups: 1, partitions, closed_uids: [], placements: [], known_stores: [] }]);
-  return holdings;
+  inventory.add(2, [{ paxos_groups: 1, partitions, closed_uids: [], placements: [], known_stores: [] }]);
+  return inventory;
 }
 
 test('a queue keeps a dead_letter_queue that the catalog lacks too, if that gets its own name back', (t) => {
   const [orders, failed] = [entry('orders', 1, 'failed'), entry('failed', 2)];
-  const targetOf = (holdings: Holdings, is_catalog_older: boolean) =>
-    holdings.adopt(directoryOf(), 'orders', orders, is_catalog_older).settings?.dead_letter_queue;
-  t.is(targetOf(holdingsOf(orders, failed), true), 'failed');
-  t.is(targetOf(holdingsOf(orders, failed), false), '');
-  t.is(targetOf(holdingsOf(orders), true), '');
+  const targetOf = (inventory: Inventory, is_catalog_older: boolean) =>
+    inventory.adopt(directoryOf(), 'orders', orders, is_catalog_older).settings?.dead_letter_queue;
+  t.is(targetOf(inventoryOf(orders, failed), true), 'failed');
+  t.is(targetOf(inventoryOf(orders, failed), false), '');
+  t.is(targetOf(inventoryOf(orders), true), '');
 });
 
 test('a queue loses a dead_letter_queue that would close a cycle', (t) => {
   const [orders, directory] = [entry('orders', 3, 'failed'), directoryOf(entry('failed', 2, 'orders'))];
-  t.is(holdingsOf(orders).adopt(directory, 'orders', orders, true).settings?.dead_letter_queue, '');
+  t.is(inventoryOf(orders).adopt(directory, 'orders', orders, true).settings?.dead_letter_queue, '');
 });
 
 test('a recovered queue does not replace a queue that has its new name', (t) => {
   const [orders, directory] = [entry('orders', 1), directoryOf(entry('orders.recovered-1', 2))];
-  t.is(holdingsOf(orders).nameFor(directory, orders, false), 'orders.recovered-1-2');
+  t.is(inventoryOf(orders).nameFor(directory, orders, false), 'orders.recovered-1-2');
 });
 
 test('a lost partition does not get the number of one that survived', (t) => {
   const base = entry('orders', 1);
   const queue = { ...base, settings: { ...DEFAULT_SETTINGS, partitions: 2 } };
-  const holdings = new Holdings();
+  const inventory = new Inventory();
   const partitions = [{ queue_id: 2, config: { queue, index: 0 } }];
-  holdings.add(2, [{ paxos_groups: 1, partitions, closed_uids: [], placements: [], known_stores: [] }]);
-  const numbers = holdings.adopt(directoryOf(), 'orders', queue, true).partitions.map(({ queue_id }) => queue_id);
+  inventory.add(2, [{ paxos_groups: 1, partitions, closed_uids: [], placements: [], known_stores: [] }]);
+  const numbers = inventory.adopt(directoryOf(), 'orders', queue, true).partitions.map(({ queue_id }) => queue_id);
   t.deepEqual(numbers, [2, 3]);
 });
 
 test('the partitions of a pub are not adopted, because the files define it', (t) => {
-  t.is(holdingsOf({ ...entry('pub-1', 1), pub_id: 1 }).held.size, 0);
+  t.is(inventoryOf({ ...entry('pub-1', 1), pub_id: 1 }).stored.size, 0);
 });
 
 const ORDERS = entry('orders', 1);
 const ORDERS_DELETED = { closed_uids: [ORDERS.queue_uid] };
 const inStore = (store_id: number, epoch: number) => placementAt({ store_id, queue_id: 7 }, 0, epoch);
 
-/** The holdings after these answers of the Paxos groups of store 2. */
-function afterAnswers(...answers: Init<PartitionsResponse>[]): Holdings {
-  const holdings = new Holdings();
-  holdings.add(
+/** The inventory after these answers of the Paxos groups of store 2. */
+function afterAnswers(...answers: Init<PartitionsResponse>[]): Inventory {
+  const inventory = new Inventory();
+  inventory.add(
     2,
     answers.map((answer) => complete('PartitionsResponse', answer)),
   );
-  return holdings;
+  return inventory;
 }
 
 test('a queue follows the first placement with the highest epoch', (t) => {
   const placements = [inStore(3, 5), undefined, inStore(4, 6), inStore(5, 6), inStore(6, 4)];
-  const holdings = afterAnswers({ placements: placements.map((placement) => ({ queue_uid: 1, placement })) });
-  like(t, holdings.follow(ORDERS), { state: EntryState.UPDATING, partitions: [{ store_id: 4 }] });
+  const inventory = afterAnswers({ placements: placements.map((placement) => ({ queue_uid: 1, placement })) });
+  like(t, inventory.follow(ORDERS), { state: EntryState.UPDATING, partitions: [{ store_id: 4 }] });
 });
 
 test('a queue that already has the newest placement stays as it is', (t) => {
@@ -88,7 +88,7 @@ test('a queue that already has the newest placement stays as it is', (t) => {
 });
 
 test('a copy is outdated only if its partition has moved to another address', (t) => {
-  const outdated = (listed: QueueEntry) => holdingsOf(ORDERS).outdated(listed).length;
+  const outdated = (listed: QueueEntry) => inventoryOf(ORDERS).outdated(listed).length;
   t.is(outdated(withPlacement(ORDERS, inStore(3, 5))), 1);
   t.is(outdated(withPlacement(ORDERS, placementAt({ store_id: 2, queue_id: 1 }, 0, 5))), 0);
   t.is(outdated(withPlacement(ORDERS, inStore(3, 0))), 0);
@@ -127,10 +127,10 @@ test('a recovered queue does not take the name of a pub, even if that has no que
   const directory = new Directory(new Catalog(), [
     { pub_id: 1, name: 'orders', consumer_group_ids: [], partitions: [] },
   ]);
-  t.is(holdingsOf(ORDERS).nameFor(directory, ORDERS, true), 'orders.recovered-1');
+  t.is(inventoryOf(ORDERS).nameFor(directory, ORDERS, true), 'orders.recovered-1');
 });
 
 test('a queue keeps a dead_letter_queue that the catalog lists', (t) => {
   const [orders, directory] = [entry('orders', 1, 'failed'), directoryOf(entry('failed', 2))];
-  t.is(holdingsOf(orders).adopt(directory, 'orders', orders, false).settings?.dead_letter_queue, 'failed');
+  t.is(inventoryOf(orders).adopt(directory, 'orders', orders, false).settings?.dead_letter_queue, 'failed');
 });

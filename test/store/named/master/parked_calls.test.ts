@@ -29,22 +29,22 @@ const EVENTS: Record<string, (master: Master) => unknown> = {
 };
 
 for (const [event, happen] of Object.entries(EVENTS)) {
-  test(`every held call ends long before its time when ${event}`, async (t) => {
+  test(`every parked call ends long before its time when ${event}`, async (t) => {
     const master = await startMaster(t);
     await master.send('a');
     await master.receive();
-    const held = new Set(Object.keys(CALLS));
+    const parked = new Set(Object.keys(CALLS));
     for (const [name, begin] of Object.entries(CALLS)) {
-      const end = () => held.delete(name);
+      const end = () => parked.delete(name);
       begin(master).then(end, end);
     }
     await master.clock.advance(500);
-    t.deepEqual([...held], Object.keys(CALLS));
+    t.deepEqual([...parked], Object.keys(CALLS));
     await happen(master);
     // Followers serve watches too.
-    if (event === 'the master is deposed') held.delete('Watch');
-    await master.clock.pass(wait_ms / 2, () => held.size === 0);
-    t.deepEqual([...held], []);
+    if (event === 'the master is deposed') parked.delete('Watch');
+    await master.clock.pass(wait_ms / 2, () => parked.size === 0);
+    t.deepEqual([...parked], []);
   });
 }
 

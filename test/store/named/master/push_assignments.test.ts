@@ -1,7 +1,7 @@
 /** Which gateway pushes for which group, and the end of a push. Nothing here connects to a URL. */
 import test, { type ExecutionContext } from 'ava';
 import { complete } from '../../../../src/ts/protocol/complete.js';
-import { PUSH_CLAIM_MS, PUSH_GROUPS_MAX } from '../../../../src/ts/protocol/queues/push.js';
+import { PUSH_ASSIGNMENT_MS, PUSH_GROUPS_MAX } from '../../../../src/ts/protocol/queues/push.js';
 import { setPush } from '../../../../src/ts/store/named/master/push/settings_change.js';
 import { like } from '../../../support/like.js';
 import { assertRefused } from '../shared_store.js';
@@ -18,32 +18,32 @@ async function startPushing(t: ExecutionContext) {
   const master = await startMaster(t);
   await master.callCatalog('SetPush', SET_PUSH);
   /** Resolves to the number of groups that a gateway serves. */
-  const claim = async (gateway: string, fields: object = {}) =>
+  const renew = async (gateway: string, fields: object = {}) =>
     (await master.callCatalog('ClaimPushes', { gateway, ...fields })).assignments.length;
-  return { ...master, claim };
+  return { ...master, renew };
 }
 
-test('a second gateway does not get a claimed group, even if it reports on it', async (t) => {
-  const { queue, claim } = await startPushing(t);
-  t.is(await claim('first'), 1);
-  t.is(await claim('second', { reports: [{ queue_uid: queue.queue_uid, group_id: 1 }] }), 0);
+test('a second gateway does not get an assigned group, even if it reports on it', async (t) => {
+  const { queue, renew } = await startPushing(t);
+  t.is(await renew('first'), 1);
+  t.is(await renew('second', { reports: [{ queue_uid: queue.queue_uid, group_id: 1 }] }), 0);
 });
 
 test('a gateway that leaves gives up its groups', async (t) => {
-  const { claim } = await startPushing(t);
-  await claim('first');
-  t.is(await claim('first', { is_leaving: true }), 0);
+  const { renew } = await startPushing(t);
+  await renew('first');
+  t.is(await renew('first', { is_leaving: true }), 0);
 });
 
-test('the number of gateways is limited, and a known one can still renew its claims', async (t) => {
-  const { store, run, claim } = await startPushing(t);
+test('the number of gateways is limited, and a known one can still renew its assignments', async (t) => {
+  const { store, run, renew } = await startPushing(t);
   const { ClaimPushes } = store.queues.handlers;
   const caller = { gone: false, onGone: () => () => undefined };
   const target = complete('QueueTarget', {});
   for (let number = 0; number < 1_024; number += 1)
     void ClaimPushes(target, complete('ClaimPushesRequest', { gateway: `g${number}` }), caller);
-  await assertRefused(t, claim('another'), 'overloaded', /too many gateways/);
-  t.is(await run(claim('g0')), 1);
+  await assertRefused(t, renew('another'), 'overloaded', /too many gateways/);
+  t.is(await run(renew('g0')), 1);
 });
 
 test('a group whose push is removed can be received from again', async (t) => {
@@ -90,16 +90,16 @@ const ENDS_OF_OUTAGES: Record<string, (master: Pushing) => Promise<unknown>> = {
   'its settings change': ({ callCatalog }) =>
     callCatalog('SetPush', { ...SET_PUSH, push: { ...SET_PUSH.push, timeout_ms: 2 } }),
   'its push is removed': ({ callCatalog }) => callCatalog('SetPush', GROUP),
-  'its gateway leaves': ({ claim }) => claim('first', { is_leaving: true }),
-  'its gateway is silent': ({ clock }) => clock.advance(PUSH_CLAIM_MS),
+  'its gateway leaves': ({ renew }) => renew('first', { is_leaving: true }),
+  'its gateway is silent': ({ clock }) => clock.advance(PUSH_ASSIGNMENT_MS),
 };
 
 for (const [name, end] of Object.entries(ENDS_OF_OUTAGES)) {
   test(`a receiver counts as down until ${name}`, async (t) => {
     const master = await startPushing(t);
-    const { client, queue, run, claim } = master;
+    const { client, queue, run, renew } = master;
     const revision = (await run(client.catalog.getPush('jobs', 'default'))).group?.push?.revision;
-    await claim('first', { reports: [{ queue_uid: queue.queue_uid, group_id: 1, revision, is_down: true }] });
+    await renew('first', { reports: [{ queue_uid: queue.queue_uid, group_id: 1, revision, is_down: true }] });
     t.deepEqual((await master.callCatalog('CheckQueues', {})).down_receivers, [GROUP]);
     await end(master);
     t.deepEqual((await master.callCatalog('CheckQueues', {})).down_receivers, []);

@@ -1,20 +1,20 @@
 import test from 'ava';
-import { fairShare, historyShares } from '../../../../src/ts/store/named/memory/history_quotas.js';
-import { HISTORY_SHARE } from '../../../../src/ts/store/named/memory/memory_budget.js';
+import { fairQuota, historyQuotas } from '../../../../src/ts/store/named/memory/history_quotas.js';
+import { HISTORY_FRACTION } from '../../../../src/ts/store/named/memory/memory_budget.js';
 import { historyBytes, historySum } from '../../../../src/ts/store/named/replicated/leases/history.js';
 import { SEND_STATE_BYTES_MAX } from '../../../../src/ts/store/named/replicated/leases/limits.js';
 import { MIB, startVirtual } from '../../../support/virtual_store.js';
 import { passThrough } from '../master/background/traffic.js';
 import { sendMany, sendUntilFull, settleAll } from './fixture.js';
 
-test('fairShare caps only the sizes that exceed an equal share of what the smaller ones leave', (t) => {
-  t.is(fairShare([], 0), Number.POSITIVE_INFINITY);
-  t.is(fairShare([10, 20, 70], 100), Number.POSITIVE_INFINITY);
-  t.is(fairShare([500, 9, 60], 100), 45);
-  t.is(fairShare([0, 5], 0), 0);
+test('fairQuota caps only the sizes that exceed an equal part of what the smaller ones leave', (t) => {
+  t.is(fairQuota([], 0), Number.POSITIVE_INFINITY);
+  t.is(fairQuota([10, 20, 70], 100), Number.POSITIVE_INFINITY);
+  t.is(fairQuota([500, 9, 60], 100), 45);
+  t.is(fairQuota([0, 5], 0), 0);
 });
 
-test('many partitions give a queue no larger share of the history', async (t) => {
+test('many partitions give a queue no larger quota of the history', async (t) => {
   const { cluster, clock, client, run } = startVirtual(t);
   cluster.history_bytes_max = MIB;
   await run(client.catalog.createQueue('narrow'));
@@ -39,7 +39,7 @@ test('neither the backlog nor the history of a large queue costs a small one its
   await run(settleAll(client, 'large'));
   await clock.advance(4_000);
   const { total } = store.queues.context.memory.accounts;
-  const history_bytes_max = HISTORY_SHARE * 2 * MIB;
+  const history_bytes_max = HISTORY_FRACTION * 2 * MIB;
   t.true(
     total.history_bytes <= history_bytes_max && total.history_bytes > 0.9 * history_bytes_max,
     `${total.history_bytes} bytes`,
@@ -88,7 +88,7 @@ test('a partition without history gets no limit when the memory for the history 
   await run(sendMany(client, 'jobs', 1_000, () => ({ key: 'k' })));
   await run(client.admin.purge('jobs', 'default'));
   store.memory_limits.state_bytes_max = 10_000;
-  const limited = [...historyShares(store.queues.context).keys()];
+  const limited = [...historyQuotas(store.queues.context).keys()];
   t.deepEqual(
     limited.map((partition) => historySum(partition).count),
     [1_000],

@@ -118,7 +118,7 @@ test('a backup delays the freeze, waits for a switch, and notices a switch betwe
   const { admin, run, first, send, start, stopAt, ended, clock, source } = await startMoves(t);
   await send(...Array(4).fill('x'.repeat(1_000)));
   await start([3], { bytes_per_s: 1_024 });
-  const check = await run(admin.moves.holdSwitches());
+  const check = await run(admin.moves.pauseSwitches());
   await clock.advance(7_000);
   await run(check());
   t.is(source.state.serving().length, 1);
@@ -126,7 +126,7 @@ test('a backup delays the freeze, waits for a switch, and notices a switch betwe
   await ended();
   await assertRefused(t, run(check()), 'unavailable', /switching/);
   await stopAt('activate', [2]);
-  await assertRefused(t, run(admin.moves.holdSwitches()), 'unavailable', /switching/);
+  await assertRefused(t, run(admin.moves.pauseSwitches()), 'unavailable', /switching/);
 });
 
 test('a backup keeps the sends to a partition that was frozen at its first cut', async (t) => {

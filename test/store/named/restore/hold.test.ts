@@ -160,7 +160,7 @@ test('a late resume ends no hold of a later restore, and a repeated one writes n
   await run(client.restore.resume(second));
   store.restart();
   t.deepEqual([heldGroups(store), store.log.chosen.length], [[], length]);
-  t.deepEqual(await run(client.restore.state()), { incarnation: second.incarnation, held_stores: [] });
+  t.deepEqual(await run(client.restore.state()), { incarnation: second.incarnation, stores_with_restore_hold: [] });
 });
 
 test('a resume that loses its master leaves the store held, and its retry finishes', async (t) => {
@@ -204,7 +204,7 @@ test('a partition stays held through a move, and waits for the resume if its tar
   await run(client.catalog.createQueue('jobs', { stores: [1] }));
   await run(sendAll(client, 'jobs', message('a')));
   hold([store, held]);
-  like(t, (await run(client.restore.state())).held_stores, [{ store_id: 1 }, { store_id: 2 }]);
+  like(t, (await run(client.restore.state())).stores_with_restore_hold, [{ store_id: 1 }, { store_id: 2 }]);
   const counts = (): number[] => [store, held, running].map(({ state }) => state.count);
   for (const store_id of [2, 3]) {
     await run(client.moves.start({ queue: 'jobs', stores: [store_id] }));

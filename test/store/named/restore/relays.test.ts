@@ -78,7 +78,7 @@ test('a malformed report is refused, and so is any report below its feature leve
   const { store, client, run, report, list } = startRelays(t);
   store.log.level = levelOf('relay_reports') - 1;
   like(t, await t.throwsAsync(report('shop')), { reason: 'upgrade_required' });
-  t.deepEqual([await list(), (await run(client.restore.state())).held_stores], [[], []]);
+  t.deepEqual([await list(), (await run(client.restore.state())).stores_with_restore_hold], [[], []]);
   store.log.level += 1;
   like(t, await t.throwsAsync(report('a/b')), { reason: 'invalid_argument' });
   like(t, await t.throwsAsync(report('shop', { name: 'n'.repeat(1_000) })), { reason: 'invalid_argument' });

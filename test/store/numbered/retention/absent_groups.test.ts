@@ -80,7 +80,7 @@ class Master {
     return {
       machine: this.machine,
       groupsOf: () => [1, 2],
-      limits: { ...NO_HISTORY, unconsumed_hold_s: HOLD_S },
+      limits: { ...NO_HISTORY, unconsumed_retention_s: HOLD_S },
       appliedThrough: (group) => this.log.appliedThrough(group),
       now_ms: this.now_ms,
       low_on_space: false,

@@ -14,7 +14,12 @@ import { like } from '../../../support/like.js';
 import { addBody, testItem } from '../../requests.js';
 
 const QUEUE = 4;
-const UNLIMITED: RetentionLimits = { hold_instances: 1_000_000, hold_s: 0, hold_bytes: 2 ** 40, unconsumed_hold_s: 0 };
+const UNLIMITED: RetentionLimits = {
+  retention_instances: 1_000_000,
+  retention_s: 0,
+  retention_bytes: 2 ** 40,
+  unconsumed_retention_s: 0,
+};
 
 /** Ten instances of two items, ten seconds apart. */
 class Store {
@@ -61,10 +66,10 @@ test('keeps the items that a configured consumer group has not acknowledged, wha
 
 test('keeps acknowledged items within the limits on instances, age and bytes', (t) => {
   for (const [limits, first] of [
-    [{ hold_instances: 3 }, 15],
-    [{ hold_s: 25 }, 13],
-    [{ hold_bytes: 900_000 }, 15],
-    [{ hold_instances: 3, hold_s: 75 }, 15],
+    [{ retention_instances: 3 }, 15],
+    [{ retention_s: 25 }, 13],
+    [{ retention_bytes: 900_000 }, 15],
+    [{ retention_instances: 3, retention_s: 75 }, 15],
     [{}, 1],
   ] as const) {
     const store = new Store();
@@ -89,13 +94,16 @@ test('keeps all items for a consumer group that never acknowledged, and reports 
 test('a replica never deletes unacknowledged items on its own, however old they are', (t) => {
   const store = new Store();
   store.acknowledge(1, 12);
-  like(t, store.retain({ ...NO_HISTORY, unconsumed_hold_s: 60 }, [1, 2], 1_000_000), { first: 1, dropped_items: 0 });
+  like(t, store.retain({ ...NO_HISTORY, unconsumed_retention_s: 60 }, [1, 2], 1_000_000), {
+    first: 1,
+    dropped_items: 0,
+  });
 });
 
 test('keeps the items of a queue without consumer groups, and reports the queue', (t) => {
   const store = new Store();
   store.acknowledge(1, 20);
-  like(t, store.retain(NO_HISTORY, []), { first: 1, unclaimed_queues: [QUEUE] });
+  like(t, store.retain(NO_HISTORY, []), { first: 1, queues_without_group: [QUEUE] });
 });
 
 // A `Timeline` samples the appends of a Paxos group, so that retention can convert an age or size limit to the first
@@ -126,5 +134,5 @@ test('a consumer group replayed to the start keeps all items, and counts as havi
   const replay = { queue_id: QUEUE, consumer_group: 1, target: 0, through: 20 };
   store.machine.features(0).replays.record(replay);
   store.machine.ensureQueue(QUEUE).cursors.replay(1, 0, 0);
-  like(t, store.retain({ ...NO_HISTORY, unconsumed_hold_s: 1 }), { first: 1, never_consumed: [] });
+  like(t, store.retain({ ...NO_HISTORY, unconsumed_retention_s: 1 }), { first: 1, never_consumed: [] });
 });

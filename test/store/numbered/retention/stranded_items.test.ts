@@ -10,7 +10,10 @@ import { storeTool } from '../../../../src/ts/cli/store_tool.js';
 import { commandsIn } from '../../../../src/ts/paxos/driver/recovery.js';
 import type { StoreView } from '../../../../src/ts/store/config/store_view.js';
 import { NO_HISTORY, retain } from '../../../../src/ts/store/numbered/retention/retention.js';
-import { StrandedItems, UNSUBSCRIBED_HOLD_MS } from '../../../../src/ts/store/numbered/retention/stranded_items.js';
+import {
+  StrandedItems,
+  UNSUBSCRIBED_RETENTION_MS,
+} from '../../../../src/ts/store/numbered/retention/stranded_items.js';
 import { encodeAdd, encodeCursors } from '../../../../src/ts/store/state/command.js';
 import { type QueueState, StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
 import { like } from '../../../support/like.js';
@@ -123,7 +126,7 @@ test('the backlog of a group that left its pub is kept for a day, then counted a
   t.deepEqual(await replica.review(), { kept: 6, stranded: 6 });
   await replica.add(1, 5);
   await replica.acknowledge(1, 15);
-  replica.now_ms = UNSUBSCRIBED_HOLD_MS - 1;
+  replica.now_ms = UNSUBSCRIBED_RETENTION_MS - 1;
   replica.view = layout({ 1: [1] }, [1]);
   t.deepEqual(await replica.review(), { kept: 11, stranded: 6 }, 'later items do not count, even after a reload');
   replica.now_ms += 1;
@@ -196,7 +199,7 @@ for (const [change, pubs] of [
     replica.restart();
     replica.is_full = true;
     await replica.review();
-    replica.now_ms = 10 * UNSUBSCRIBED_HOLD_MS;
+    replica.now_ms = 10 * UNSUBSCRIBED_RETENTION_MS;
     like(t, await replica.review(), { kept: 2_505 });
     t.deepEqual(replica.dropped, []);
   });

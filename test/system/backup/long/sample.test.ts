@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import test from 'ava';
 import { withPreloads } from '../../../../harness/server_process.js';
-import { claimFolder, INCOMPLETE_MARKER } from '../../../../src/ts/paxos/bootstrap/identity.js';
+import { bindFolder, INCOMPLETE_MARKER } from '../../../../src/ts/paxos/bootstrap/identity.js';
 import { startNode } from '../../../../src/ts/serve/node.js';
 import { scratchFolder } from '../../../support/folders.js';
 import { like } from '../../../support/like.js';
@@ -35,7 +35,7 @@ test.serial(
     const assertRefused = async (): Promise<void> => {
       const message = /unfinished restore/;
       await t.throwsAsync(startNode({ data, listen: '127.0.0.1:0' }), { message });
-      await t.throwsAsync(claimFolder(data, { cluster: 'test/store/1', replica: 1, groups: 16 }), { message });
+      await t.throwsAsync(bindFolder(data, { cluster: 'test/store/1', replica: 1, groups: 16 }), { message });
     };
     const args = [PHXQUEUE, 'backup', 'restore', SAMPLE, '--data', data, '--json'];
     for (const [call, name] of stages) {

@@ -6,7 +6,7 @@ import { constants, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { type DeadLetter, DeadLetterFile } from '../../../../src/ts/consumer/retry/dead_letter_file.js';
-import { claimFolder } from '../../../../src/ts/paxos/bootstrap/identity.js';
+import { bindFolder } from '../../../../src/ts/paxos/bootstrap/identity.js';
 import { isLackOfSpace } from '../../../../src/ts/wal/files.js';
 import { nativeAvailable } from '../../../../src/ts/wal/open.js';
 
@@ -54,7 +54,7 @@ test.serial('every parent of a new data folder is synced, even one that was crea
   const root = temporaryFolder(t);
   const synced = await recordSyncs(t);
   mkdirSync(join(root, 'a'));
-  await claimFolder(join(root, 'a/b/c'), { cluster: 'test/store/1', replica: 1, groups: 1 });
+  await bindFolder(join(root, 'a/b/c'), { cluster: 'test/store/1', replica: 1, groups: 1 });
   for (const folder of ['', 'a', 'a/b', 'a/b/c']) t.true(synced.has(join(root, folder)), folder);
 });
 
@@ -124,7 +124,7 @@ withCompiler('a server starts without a pid file when the quota is used up', (t)
       return syscall(SYS_write, fd, bytes, length);
     }`,
     `const { PidFile } = ${importOf('ops/pid_file.js')};
-    console.log(PidFile.claim('p_main.pid', 'p_main', 'p.conf').written);`,
+    console.log(PidFile.acquire('p_main.pid', 'p_main', 'p.conf').written);`,
   );
   t.is(output, 'false\n');
 });

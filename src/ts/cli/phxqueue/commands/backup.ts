@@ -16,7 +16,7 @@ import { print, printable, printError, printFields, printResult, withProgress } 
 import type { TlsFlags } from '../tls_flags.js';
 import { integerParser, parseBytes } from '../values.js';
 import { parseDataFolder } from '../variables.js';
-import { holdOption, printHeld } from './restore_hold.js';
+import { printRestoreHold, restoreHoldOption } from './restore_hold.js';
 import { pausedOption, printPaused } from './resume.js';
 
 /** A backup starts again if the replica that it reads from, or the node that it streams through, fails. */
@@ -99,7 +99,7 @@ export function register(program: Command): void {
     .option('--self <host:port>', 'The address of the node that gets this folder.')
     .option('--store <id>', 'The store that this node gets, if the backup has several.', integerParser(1))
     .option('--rejoin', 'Replace only this store, in the cluster whose other stores still run.')
-    .addOption(holdOption())
+    .addOption(restoreHoldOption())
     .addOption(pausedOption())
     .addOption(
       new Option(
@@ -121,7 +121,7 @@ async function create(file: string, given: Omit<CreateFlags, 'rate'>, command: C
   const flags = { rate: RATE_DEFAULT_BYTES_PER_S, ...given };
   const { saveBackup } = await import('../../../backup/file.js');
   if (flags.rate < RATE_MIN_BYTES_PER_S) throw new UsageError(`--rate must be at least ${RATE_MIN_BYTES_PER_S}`);
-  // After a signal, the command deletes its partial file and ends the hold on the log.
+  // After a signal, the command deletes its partial file and lets the nodes truncate their logs again.
   const interruption = new AbortController();
   for (const name of ['SIGINT', 'SIGTERM']) process.once(name, () => interruption.abort());
   const { signal } = interruption;
@@ -223,7 +223,7 @@ async function restore(file: string, flags: RestoreFlags): Promise<void> {
       print('Start the nodes of the later stores with --self, and with --join and the address of a node of store 1.');
       print('Take a new backup once the cluster runs. This one cannot replace a single store of the new cluster.');
     }
-    if (held) printHeld();
+    if (held) printRestoreHold();
     if (paused !== undefined) printPaused(pausedFileIn(data_dir), paused);
   });
 }
@@ -240,8 +240,8 @@ async function targetOf({ data, peers, self, conf, clusterId }: RestoreFlags): P
   }
 }
 
-function describe(verb: string, { bytes, share }: Progress): string {
-  return `${verb} ${formatBytes(bytes)}, ${Math.floor(100 * share)} % of the log entries`;
+function describe(verb: string, { bytes, fraction }: Progress): string {
+  return `${verb} ${formatBytes(bytes)}, ${Math.floor(100 * fraction)} % of the log entries`;
 }
 
 function printBackup(flags: { readonly json?: boolean }, verb: string, file: string, backup: VerifiedBackup): void {

@@ -161,7 +161,7 @@ async function listQueues(api: Api, options: ClientOptions): Promise<void> {
     else
       printGroups(
         queues,
-        queues.some(({ groups }) => groups.some(isHeldUp)),
+        queues.some(({ groups }) => groups.some(isBlocked)),
       );
   });
 }
@@ -212,7 +212,7 @@ function labelOf({ name, paused, held_until, held_tenants }: Group): string {
 }
 
 /** Whether `deliverable` or `blocked_keys` says anything that the rest of a group's row does not. */
-function isHeldUp({ paused, ready, deliverable, blocked_keys = 0 }: Group): boolean {
+function isBlocked({ paused, ready, deliverable, blocked_keys = 0 }: Group): boolean {
   return blocked_keys > 0 || (!paused && deliverable !== undefined && deliverable < (ready ?? 0));
 }
 

@@ -6,7 +6,7 @@ import type { Target } from '../../../restore/target.js';
 import { addCommand } from '../command.js';
 import { print, printable, printFields, printResult, printTable, withProgress } from '../output.js';
 import { parseDataFolder } from '../variables.js';
-import { holdOption, printHeld } from './restore_hold.js';
+import { printRestoreHold, restoreHoldOption } from './restore_hold.js';
 import { pausedOption, printPaused } from './resume.js';
 
 interface Flags {
@@ -48,7 +48,7 @@ export function register(program: Command): void {
     .option('--cluster-id <id>', 'For the other replicas of a lock server: the id that the first run printed.')
     .option('--dry-run', 'Print the report, and write nothing.')
     .option('--drop-unusable', 'Start a Paxos group empty if no folder has an intact checkpoint of it.')
-    .addOption(holdOption())
+    .addOption(restoreHoldOption())
     .addOption(pausedOption())
     .option('--json', 'Print JSON for scripts.')
     .action(run);
@@ -64,7 +64,7 @@ async function run(folders: string[], flags: Flags): Promise<void> {
   printResult(flags, { ...written, ...report }, () => {
     printReport(report);
     print(`\n${dry_run ? 'This was a dry run: nothing was written.' : printable(nextStep(target, report))}`);
-    if (report.held && !dry_run) printHeld();
+    if (report.held && !dry_run) printRestoreHold();
     if (report.paused !== undefined && !dry_run) printPaused(pausedFileIn(target.data_dir), report.paused);
   });
 }

@@ -16,8 +16,8 @@ const POLL_MS = 100;
 /** The most workflows that are printed without `--json`. */
 const PRINTED_WORKFLOWS_MAX = 50;
 
-/** The flags that concern the hold. */
-export interface ResumeHoldOptions extends ClientOptions {
+/** The flags that concern the restore hold. */
+export interface ResumeClusterOptions extends ClientOptions {
   readonly wait?: number;
   readonly force?: boolean;
   readonly dryRun?: boolean;
@@ -33,7 +33,7 @@ interface Outcome {
 }
 
 /** Returns the option with which a restore or a recovery holds the cluster. */
-export function holdOption(): Option {
+export function restoreHoldOption(): Option {
   return new Option(
     '--hold',
     'Take sends, but deliver nothing until "phxqueue backup resume" without a file. Give it on every node.',
@@ -41,12 +41,12 @@ export function holdOption(): Option {
 }
 
 /** Says that a restored store is held, and how to resume it. */
-export function printHeld(): void {
+export function printRestoreHold(): void {
   print(`The store is held: it takes sends, but delivers nothing. Start its nodes. ${RESUME_ADVICE}`);
 }
 
-/** Waits for the relays, and ends the hold. Sets the exit code to 1 if a relay keeps the cluster held. */
-export async function resumeHold(options: ResumeHoldOptions): Promise<void> {
+/** Waits for the relays, and ends the restore hold. Sets the exit code to 1 if a relay keeps the cluster held. */
+export async function resumeCluster(options: ResumeClusterOptions): Promise<void> {
   const outcome = await withApi(options, (api) => withProgress((report) => waitAndResume(api, options, report)));
   printResult(options, outcome, () => printOutcome(outcome, options));
   if (outcome.status !== 'held' || options.dryRun) return;
@@ -56,7 +56,11 @@ export async function resumeHold(options: ResumeHoldOptions): Promise<void> {
   process.exitCode = 1;
 }
 
-async function waitAndResume(api: Api, options: ResumeHoldOptions, report: (text: string) => void): Promise<Outcome> {
+async function waitAndResume(
+  api: Api,
+  options: ResumeClusterOptions,
+  report: (text: string) => void,
+): Promise<Outcome> {
   const { force = false, dryRun = false, wait = dryRun ? 0 : WAIT_DEFAULT_MS } = options;
   const until_ms = performance.now() + wait;
   let awaited_incarnation: string | undefined;
@@ -72,7 +76,7 @@ async function waitAndResume(api: Api, options: ResumeHoldOptions, report: (text
       report(`Waiting for ${formatCount(behind.length, 'relay')}`);
       continue;
     }
-    // The workflows begin to finish as soon as the hold ends.
+    // The workflows begin to finish as soon as the restore hold ends.
     const path = `/v1/backup/workflows?limit=${RESTORED_WORKFLOWS_MAX}`;
     const { count: workflow_count, workflows } = await api.request<RestoredWorkflows>('GET', path);
     if (dryRun || (behind.length > 0 && !force)) return { status: 'held', relays, workflow_count, workflows };
@@ -89,7 +93,7 @@ async function waitAndResume(api: Api, options: ResumeHoldOptions, report: (text
   }
 }
 
-function printOutcome({ status, relays, workflow_count, workflows }: Outcome, { dryRun }: ResumeHoldOptions): void {
+function printOutcome({ status, relays, workflow_count, workflows }: Outcome, { dryRun }: ResumeClusterOptions): void {
   if (status === 'not_held') {
     print('The cluster is not held, so nothing has changed. To undo --paused, pass the paused.json of the restore.');
     return;

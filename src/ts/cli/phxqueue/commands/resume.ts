@@ -11,14 +11,14 @@ import { addClientCommand, findCommand } from '../command.js';
 import { readOptionFile } from '../input.js';
 import { print, printable, printError, printResult, printWarning, withProgress } from '../output.js';
 import { collect, parseDurationOption } from '../values.js';
-import { type ResumeHoldOptions, resumeHold, WAIT_DEFAULT_MS } from './restore_hold.js';
+import { type ResumeClusterOptions, resumeCluster, WAIT_DEFAULT_MS } from './restore_hold.js';
 
 /** The part of a queue's path under which each kind is resumed. */
 const FOLDERS = { pushes: 'groups', schedules: 'schedules' } as const;
 const KINDS = ['pushes', 'schedules'] as const;
 const GONE = ['queue_not_found', 'group_not_found', 'schedule_not_found'];
 
-interface ResumeOptions extends ResumeHoldOptions {
+interface ResumeOptions extends ResumeClusterOptions {
   readonly queue?: readonly string[];
   readonly only?: keyof PausedList;
 }
@@ -74,7 +74,7 @@ function resume(files: readonly string[], options: ResumeOptions): Promise<void>
     throw new UsageError('--queue and --only need the paused.json of a restore');
   if (files.length > 0 && (wait ?? force ?? dryRun) !== undefined)
     throw new UsageError('--wait, --force and --dry-run are for a held cluster: leave out the file');
-  return files.length === 0 ? resumeHold(options) : resumePaused(files, options);
+  return files.length === 0 ? resumeCluster(options) : resumePaused(files, options);
 }
 
 async function resumePaused(files: readonly string[], options: ResumeOptions): Promise<void> {

@@ -17,7 +17,7 @@ import { fromProblem, isTransient, type Problem } from '../../../sdk/base/errors
 import { formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, type ClientOptions } from '../command.js';
-import { claimInput, hasByteOrderMark, type Line, readAll, readLines } from '../input.js';
+import { hasByteOrderMark, type Line, readAll, readLines, reserveInput } from '../input.js';
 import { dedupIdOf, headersOf, type KindOptions, kindOption } from '../kinds.js';
 import { bodyField } from '../messages.js';
 import { jsonLine, print, printError, printResult, printWarning, withProgress } from '../output.js';
@@ -115,7 +115,7 @@ export function register(program: Command): void {
       const fields = fieldsOf(options);
       checkFields(fields, USAGE_ERRORS);
       const headers = headersOf(options);
-      if (body === undefined) claimInput('the body');
+      if (body === undefined) reserveInput('the body');
       if (body === undefined && process.stdin.isTTY) printError('Reading standard input; end it with Ctrl-D.');
       await withApi(options, (api) => {
         const send = sender(api, queue, { headers, ...fields });

@@ -39,7 +39,7 @@ export const BACKUP_ROUTE = route({
     const { signal } = exchange;
     // A partition that switches between the cuts could be in neither store's part of the backup.
     const can_move = began_with.catalog_store !== undefined && stores.length > 1;
-    const checkSwitches = can_move ? await client.moves.holdSwitches({ signal }) : undefined;
+    const checkSwitches = can_move ? await client.moves.pauseSwitches({ signal }) : undefined;
     const rpc = new RpcClient({ tls: peer_tls });
     const checkSets = (): Promise<void> => checkStores(rpc, began_with, topology).then(checkSwitches);
     try {

@@ -1,4 +1,4 @@
-/** The routes with which an operator ends the hold of a restored cluster. */
+/** The routes with which an operator ends the restore hold of a cluster. */
 import { RESTORED_WORKFLOWS_MAX } from '../../../common/queue_api/restore_hold.js';
 import { Count } from '../fields.js';
 import { relayJson } from '../outbox/relay_routes.js';
@@ -52,7 +52,7 @@ const resumeCluster = route({
   async handle({ client, exchange, body }) {
     const options = await exchange.beginChange();
     const restore = await client.restore.state(options);
-    if (restore.held_stores.length === 0) return { resumed: false };
+    if (restore.stores_with_restore_hold.length === 0) return { resumed: false };
     if (restore.incarnation !== body.incarnation)
       throw new ApiError('conflict', 'the cluster has been restored since this incarnation was read', 'incarnation');
     const relays = body.force ? [] : await client.restore.relays(options);

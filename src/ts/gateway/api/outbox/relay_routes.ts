@@ -123,6 +123,6 @@ function stateOf({ report, seen_ms }: RelayEntry, { incarnation }: ClusterRestor
   return report.state === 'blocked' ? 'blocked' : 'sending';
 }
 
-function restoreJson({ incarnation, held_stores }: ClusterRestore): Omit<Relays, 'relays'> {
-  return { incarnation, held: held_stores.length > 0 };
+function restoreJson({ incarnation, stores_with_restore_hold }: ClusterRestore): Omit<Relays, 'relays'> {
+  return { incarnation, held: stores_with_restore_hold.length > 0 };
 }

@@ -197,15 +197,15 @@ async function visiblePage(
   return { queues, next: visible.length > count ? (queues.at(-1)?.name ?? null) : null };
 }
 
-/** Each queue waits only for its share of the time, so that a dead store does not hide the counts of the others. */
+/** Each queue waits only for its part of the time, so that a dead store does not hide the counts of the others. */
 async function readAllCounts(client: QueueClient, queues: readonly QueueEntry[]): Promise<Counts[]> {
   const until_ms = performance.now() + PAGE_COUNTS_WAIT_MS;
   const counts: Counts[] = [];
   const remaining = queues.entries();
   const work = async (): Promise<void> => {
     for (const [at, queue] of remaining) {
-      const share_ms = ((until_ms - performance.now()) * COUNTED_QUEUES_MAX) / (queues.length - at);
-      counts[at] = await readCounts(client, queue, Math.max(0, Math.min(COUNTS_WAIT_MS, share_ms)));
+      const budget_ms = ((until_ms - performance.now()) * COUNTED_QUEUES_MAX) / (queues.length - at);
+      counts[at] = await readCounts(client, queue, Math.max(0, Math.min(COUNTS_WAIT_MS, budget_ms)));
     }
   };
   await Promise.all(Array.from({ length: COUNTED_QUEUES_MAX }, work));

@@ -85,7 +85,7 @@ export async function receiveLeases(
 export function admitReceive({ caller, exchange }: OperationCall, queue: string, input: ReceiveInput): WorkerName {
   const { worker, group = DEFAULT_GROUP } = input;
   requireGroup(caller, 'receive', queue, group);
-  exchange.checkReplyShare();
+  exchange.checkReplyQuota();
   return { name: worker ?? caller.address ?? 'local', is_shared: worker === undefined };
 }
 
@@ -102,8 +102,8 @@ export async function readMessages(
   releaseIfUndelivered(call, leases, input);
   const surplus = leased.slice(messages.length).map(({ receipt }) => receipt);
   if (surplus.length > 0) await client.leases.release(leases.target.queue.name, surplus);
-  // Other replies may have used up the share meanwhile. This check saves building a reply that would be refused.
-  exchange.checkReplyShare();
+  // Other replies may have used up the quota meanwhile. This check saves building a reply that would be refused.
+  exchange.checkReplyQuota();
   return messages;
 }
 

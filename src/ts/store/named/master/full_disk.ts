@@ -31,7 +31,7 @@ export type Operation = Exclude<keyof PartitionCommand, 'queue_uid' | 'queue_id'
  *
  * - `no`: none.
  * - `change`, `install`: a small allowance, one for each.
- * - `work`: the share of work.
+ * - `work`: the part for work.
  * - `carry`: all but the space for a checkpoint and a drain.
  * - `paced`: all but the space for a checkpoint. It is slowed down while its group removes no message.
  * - `always`: all. The command removes something, so it cannot be repeated for ever.

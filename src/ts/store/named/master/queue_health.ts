@@ -62,7 +62,7 @@ export class QueueHealth {
     const { context } = this.#sources;
     const { catalog } = context.options.machine.features(CATALOG_GROUP);
     const leads_catalog = context.leads(CATALOG_GROUP) && catalog.cluster_id !== 0;
-    // A follower may not have applied the end of the hold yet.
+    // A follower may not have applied the end of the restore hold yet.
     const { paxos_groups } = context.options.machine;
     const restore_hold = paxos_groups.some(({ id }) => context.hasRestoreHold(id) && context.leads(id));
     return { leads_catalog, restore_hold, stopped_copies: this.#stoppedCopies() };

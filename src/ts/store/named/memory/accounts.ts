@@ -12,7 +12,7 @@ export class Account {
   readonly partitions = new Map<Partition, Usage>();
   /** By group id. They are kept here, because a histogram must not fall when one of the partitions leaves. */
   readonly durations = new Map<number, GroupDurations>();
-  /** Whether the queue has reached its share, and has not clearly shrunk since. */
+  /** Whether the queue has reached its quota, and has not clearly shrunk since. */
   is_full = false;
 
   constructor({ queue_uid, name }: QueueEntry) {

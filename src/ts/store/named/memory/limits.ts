@@ -7,8 +7,8 @@ import type { MemoryLimits } from '../../shared/replica_resources.js';
 const BASE_BYTES = 256 * 1024 * 1024;
 /** A replica that installs a peer's checkpoint holds the old state, the checkpoint and the new state. */
 const STATE_COPIES = 3;
-/** A node that is too small for these rules may still use this share of its memory for state. */
-const STATE_SHARE_MIN = 1 / 16;
+/** A node that is too small for these rules may still use this fraction of its memory for state. */
+const STATE_FRACTION_MIN = 1 / 16;
 
 /** Below this, the usual budget for requests in flight does not fit. */
 const SMALL_NODE_BYTES = 512 * 1024 * 1024;
@@ -30,7 +30,9 @@ export function machineMemoryBytes(): number {
 /** The limits of this process, if it may use `memory_bytes` in all. */
 export function memoryLimits(memory_bytes: number): MemoryLimits {
   return {
-    state_bytes_max: Math.floor(Math.max((memory_bytes - BASE_BYTES) / STATE_COPIES, memory_bytes * STATE_SHARE_MIN)),
+    state_bytes_max: Math.floor(
+      Math.max((memory_bytes - BASE_BYTES) / STATE_COPIES, memory_bytes * STATE_FRACTION_MIN),
+    ),
     heap_bytes_max: Math.floor(getHeapStatistics().heap_size_limit / 2),
   };
 }

@@ -19,8 +19,8 @@ import { type Account, Accounts } from './accounts.js';
 import { tenantsOfCommand, tenantsOfGroups, unscheduledTenants } from './new_tenants.js';
 
 const MIB = 1024 * 1024;
-/** The share of `state_bytes_max` that is kept for history, so that no backlog shortens the history of another queue. */
-export const HISTORY_SHARE = 1 / 5;
+/** The fraction of `state_bytes_max` that is kept for history, so that no backlog shortens another queue's history. */
+export const HISTORY_FRACTION = 1 / 5;
 
 /** How many times the free memory a queue may hold, on the node and in each of its Paxos groups. */
 interface Multiples {
@@ -33,8 +33,8 @@ const SEND: Multiples = { node: 4, paxos_group: 16 };
 const LEASE: Multiples = { node: 16, paxos_group: 32 };
 /** Once full, a queue stays full until it falls below these lower limits, so that its state does not flap. */
 const RECOVERED: Multiples = { node: 3, paxos_group: 12 };
-/** Beyond each limit, this share of it is divided equally among the queues, so that a small queue always works. */
-const GUARANTEED_SHARE = 1 / 8;
+/** Beyond each limit, this fraction of it is divided equally among the queues, so that a small queue always works. */
+const GUARANTEED_FRACTION = 1 / 8;
 /** A Paxos group has room for a queue of this size until the replicas refuse all sends. */
 const SMALL_QUEUE_BYTES = MIB;
 /** Above this multiple of the limit, all groups of the node share one allowance for their leases. */
@@ -52,7 +52,7 @@ const UNLIMITED: MemoryLimits = { state_bytes_max: Number.POSITIVE_INFINITY, hea
 const CHILD_SEARCH_STEPS = 1_000;
 const LISTED_QUEUES_MAX = 10;
 
-/** The limits of which the budget gives each queue a share. */
+/** The limits of which the budget gives each queue a quota. */
 type BudgetLimit = 'memory' | 'heap' | 'state';
 
 const LIMIT_NAMES: Readonly<Record<BudgetLimit, string>> = {
@@ -107,11 +107,11 @@ export class MemoryBudget {
   }
 
   /** How much a queue holds of what it could hold if no other queue changed. The accounts must be current. */
-  usedShares({ usage: own, partitions }: Account): Record<BudgetLimit, number> {
+  usedFractions({ usage: own, partitions }: Account): Record<BudgetLimit, number> {
     const context = this.#context;
     const { fixed_bytes, live_bytes, heap_bytes } = this.accounts.total;
     const ofNode = (own_bytes: number, used_bytes: number, bytes_max: number): number =>
-      usedShare(own_bytes, bytes_max - used_bytes, SEND.node, this.#guaranteedBytes(bytes_max));
+      usedFraction(own_bytes, bytes_max - used_bytes, SEND.node, this.#guaranteedBytes(bytes_max));
     const by_paxos_group = new Map<number, number>();
     for (const [each, usage] of partitions) {
       const id = context.paxosGroupOf(each);
@@ -119,7 +119,7 @@ export class MemoryBudget {
     }
     const states = Array.from(by_paxos_group, ([id, own_bytes]) => {
       const free_bytes = context.stateLimits(id).send_bytes_max - context.state(id).state_bytes;
-      return usedShare(own_bytes, free_bytes, SEND.paxos_group, SMALL_QUEUE_BYTES);
+      return usedFraction(own_bytes, free_bytes, SEND.paxos_group, SMALL_QUEUE_BYTES);
     });
     return {
       memory: ofNode(own.live_bytes, fixed_bytes + live_bytes, this.#live_bytes_max),
@@ -156,7 +156,7 @@ export class MemoryBudget {
     const tenants = this.#sumOver(queue_uid, (each) => tenantsOfGroups(each, groups));
     return {
       free_bytes: this.#free_bytes,
-      guaranteed_bytes: Math.min(this.#live_bytes_max, this.limits.heap_bytes_max) * GUARANTEED_SHARE,
+      guaranteed_bytes: Math.min(this.#live_bytes_max, this.limits.heap_bytes_max) * GUARANTEED_FRACTION,
       tenant_bytes: tenants > FEW_TENANTS ? this.#tenantBytes(queue_uid, tenants) : 0,
     };
   }
@@ -219,7 +219,7 @@ export class MemoryBudget {
 
   /** The limit on all state except history. */
   get #live_bytes_max(): number {
-    return this.limits.state_bytes_max * (1 - HISTORY_SHARE);
+    return this.limits.state_bytes_max * (1 - HISTORY_FRACTION);
   }
 
   /** What the messages leave free. The accounts must be current. */
@@ -243,8 +243,8 @@ export class MemoryBudget {
     const { total } = this.accounts;
     const bytes_max = this.#live_bytes_max;
     const is_exhausted = this.#is_exhausted;
-    const share = Math.floor((bytes_max * GUARANTEED_SHARE) / (total.groups * RETRY_BYTES));
-    const allowance = Math.min(DRAINING_LEASES_MAX, is_exhausted ? Math.max(DRAINING_LEASES_MIN, share) : Infinity);
+    const per_group = Math.floor((bytes_max * GUARANTEED_FRACTION) / (total.groups * RETRY_BYTES));
+    const allowance = Math.min(DRAINING_LEASES_MAX, is_exhausted ? Math.max(DRAINING_LEASES_MIN, per_group) : Infinity);
     if (is_exhausted && dead.count >= allowance && total.dead_bytes > (EXHAUSTED - 1) * bytes_max) return { max: 0 };
     // A message of higher priority or of another tenant may take the place of a retry.
     const busy = unsettled.in_flight.size + (is_exhausted ? unsettled.retry_count : 0);
@@ -326,11 +326,11 @@ export class MemoryBudget {
   }
 
   #guaranteedBytes(bytes_max: number): number {
-    return (bytes_max * GUARANTEED_SHARE) / this.accounts.queues.size;
+    return (bytes_max * GUARANTEED_FRACTION) / this.accounts.queues.size;
   }
 
   #tightestLimit(account: Account): BudgetLimit {
-    const { memory, heap, state } = this.usedShares(account);
+    const { memory, heap, state } = this.usedFractions(account);
     if (state > Math.max(memory, heap)) return 'state';
     return heap > memory ? 'heap' : 'memory';
   }
@@ -387,7 +387,7 @@ function checkTenants(
 }
 
 /** A queue stops once it holds `multiple` times what is free, and each byte that it adds is no longer free. */
-function usedShare(own_bytes: number, free_bytes: number, multiple: number, guaranteed_bytes: number): number {
+function usedFraction(own_bytes: number, free_bytes: number, multiple: number, guaranteed_bytes: number): number {
   return own_bytes / Math.max(guaranteed_bytes, ((own_bytes + free_bytes) * multiple) / (multiple + 1));
 }
 

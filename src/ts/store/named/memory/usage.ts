@@ -60,13 +60,13 @@ export function usageOf(partition: Partition): Usage {
   const { messages, shared, groups, delayed, state_bytes } = partition;
   const usage = new Usage();
   const history_count = historySum(partition).count;
-  const history_share = history_count / Math.max(1, messages.count);
+  const history_fraction = history_count / Math.max(1, messages.count);
   const links_bytes = (shared?.chains.key_count ?? 0) > 0 ? messages.count * LINKS_BYTES : 0;
   const lanes_bytes = shared?.lanes.memory_bytes ?? 0;
-  let history_bytes = history_share * (messages.state_bytes + links_bytes + lanes_bytes);
+  let history_bytes = history_fraction * (messages.state_bytes + links_bytes + lanes_bytes);
   history_bytes +=
     ((partition.control?.state_bytes ?? 0) * history_count) / Math.max(1, messages.count + delayed.table.count);
-  let heap_bytes = (1 - history_share) * lanes_bytes;
+  let heap_bytes = (1 - history_fraction) * lanes_bytes;
   const future_lanes_bytes = delayed.lane_count * LIST_BYTES;
   heap_bytes += future_lanes_bytes + partition.delayed_tenant_bytes + (partition.schedules?.heap_bytes ?? 0);
   for (const { unsettled, blocked_keys, leases, dead, reasons } of groups.values()) {
@@ -74,20 +74,20 @@ export function usageOf(partition: Partition): Usage {
     usage.dead_bytes += dead.state_bytes + reasons.state_bytes + blocked_keys * STATE_WEIGHTS.unsettled;
   }
   for (const { scheduler, outcomes, unsettled, dead, ends } of shared?.groups ?? []) {
-    history_bytes += history_share * (ends?.state_bytes ?? 0);
+    history_bytes += history_fraction * (ends?.state_bytes ?? 0);
     heap_bytes += scheduler.state_bytes;
     // The tables of errors and results do not tell which of their rows belong to history or to dead letters.
     const bytes_each = outcomes.state_bytes / Math.max(1, history_count + unsettled.count + dead.count);
     history_bytes += bytes_each * history_count;
     usage.dead_bytes += Math.floor(bytes_each * dead.count);
   }
-  const waiting_tenants = Math.floor((1 - history_share) * (shared?.lanes.count ?? 0)) + delayed.lane_count;
+  const waiting_tenants = Math.floor((1 - history_fraction) * (shared?.lanes.count ?? 0)) + delayed.lane_count;
   usage.reserved_bytes = groups.size === 0 ? waiting_tenants * STATE_WEIGHTS.tenant : 0;
   const weights_bytes = STATE_WEIGHTS.partition + groups.size * STATE_WEIGHTS.group;
   usage.groups = groups.size;
   usage.fixed_bytes = fixedBytes(groups.size);
   usage.history_bytes = Math.floor(history_bytes);
-  usage.history_heap_bytes = Math.floor(history_share * lanes_bytes);
+  usage.history_heap_bytes = Math.floor(history_fraction * lanes_bytes);
   usage.history_log_bytes = history_count === 0 ? 0 : historyBytes(partition);
   const index_bytes = links_bytes + future_lanes_bytes + (shared?.index_bytes ?? 0);
   usage.live_bytes = state_bytes - weights_bytes + index_bytes + usage.reserved_bytes - usage.history_bytes;

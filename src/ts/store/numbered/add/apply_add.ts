@@ -58,7 +58,7 @@ export function applyAdd(
   if (command.sequenced) {
     const sequences = scanAddSequences(command.body);
     assert(sequences !== null, 'a sequenced ADD has sequence numbers');
-    if (command.has_share && group.features.sequences.isForgotten(queue.queue_id, sequences, queue.queue_id)) {
+    if (command.has_quota && group.features.sequences.isForgotten(queue.queue_id, sequences, queue.queue_id)) {
       for (let at = 0; at < ranges.length; at += 1) group.skipped.add(instance, body_offset + ranges.startOf(at));
       return { first_cursor: CURSOR_NONE, items: 0, item_bytes: 0, cursors: null, is_forgotten: true };
     }
@@ -79,7 +79,7 @@ function addSequenced(
   { queue_id }: QueueState,
   instance: number,
   body_offset: number,
-  { sequences, timestamp_ms, has_share }: AddCommand & { readonly sequences: AddSequences },
+  { sequences, timestamp_ms, has_quota }: AddCommand & { readonly sequences: AddSequences },
   items: ItemRanges,
   append: (position: number) => void,
 ): readonly number[] | null {
@@ -87,7 +87,7 @@ function addSequenced(
     for (let i = 0; i < count; i += 1) append(position + i);
     return group.last_cursor + 1 - count;
   };
-  const owner = has_share ? queue_id : undefined;
+  const owner = has_quota ? queue_id : undefined;
   const taken = group.features.sequences.take(queue_id, sequences, timestamp_ms, appendRun, owner);
   if (taken.every(({ is_new }) => is_new)) return null;
   const cursors: number[] = [];

@@ -38,7 +38,7 @@ interface Polls {
   /** Set from the graceful end of the owner's session until the owner polls again. */
   owner_left: { readonly process_id: bigint; readonly at_ms: number } | null;
   /** When a consumer last listed the queue as taken over. Followers record this too. */
-  claimed_ms: number;
+  listed_ms: number;
   /** The last substitute that polled although it must give the queue back, and when it first did so. */
   recalled: { readonly name: string; readonly at_ms: number } | null;
   /** The address of the substitute, or null if the queue is not taken over. */
@@ -102,8 +102,8 @@ export class Takeovers {
 
   /** How an admitted Get competes for the queue's session. */
   precedenceOf(get: Poll, { takeover_ms }: Pick<View, 'takeover_ms'>, now_ms: number): Precedence {
-    const { taken_over_by, owner_polled_ms, claimed_ms } = this.#pollsOf(get.queue_id, get.consumer_group_id);
-    if (get.taken_over_by === '') return now_ms - claimed_ms < takeover_ms ? 'after_substitute' : 'equal';
+    const { taken_over_by, owner_polled_ms, listed_ms } = this.#pollsOf(get.queue_id, get.consumer_group_id);
+    if (get.taken_over_by === '') return now_ms - listed_ms < takeover_ms ? 'after_substitute' : 'equal';
     return get.taken_over_by === taken_over_by && now_ms - owner_polled_ms >= takeover_ms ? 'before_owner' : 'equal';
   }
 
@@ -134,7 +134,7 @@ export class Takeovers {
     const given_back = request.taken_over.filter(({ queue_id, consumer_group_id }) => {
       if (!view.groupsOf(queue_id).includes(consumer_group_id)) return true;
       const polls = this.#pollsOf(queue_id, consumer_group_id);
-      polls.claimed_ms = now_ms;
+      polls.listed_ms = now_ms;
       if (!led.has(groupOfQueue(queue_id, log.groups))) return false;
       return takeover_ms === 0 || !confirmSubstitute(polls, candidate.name, takeover_ms, now_ms);
     });
@@ -208,7 +208,7 @@ export class Takeovers {
         owner_polled_ms: Number.NEGATIVE_INFINITY,
         owner_lacks_session: false,
         owner_left: null,
-        claimed_ms: Number.NEGATIVE_INFINITY,
+        listed_ms: Number.NEGATIVE_INFINITY,
         recalled: null,
         taken_over_by: null,
       };

@@ -15,7 +15,7 @@ import type { CommandFormat } from '../../state/feature.js';
 
 export const DELAY_KIND = 7;
 const VERSION = 1;
-const SHARED_VERSION = 2;
+const QUOTA_VERSION = 2;
 const HEADER_BYTES = 34;
 const ITEM_HEADER_BYTES = 20;
 const NO_PRODUCER = '0'.repeat(16);
@@ -41,14 +41,14 @@ export interface DelayCommand {
   /** The producer will not send a lower sequence number to this queue again. */
   readonly settled_below: number;
   readonly items: readonly ItemToDelay[];
-  /** Set if the producer counts against its queue's share, and is refused if its numbers were evicted. */
-  readonly has_share?: boolean;
+  /** Set if the producer counts against its queue's quota, and is refused if its numbers were evicted. */
+  readonly has_quota?: boolean;
 }
 
 /** How to read a DELAY command. */
 export const DELAY_FORMAT: CommandFormat<DelayCommand> = {
   kind: DELAY_KIND,
-  versions: [VERSION, SHARED_VERSION],
+  versions: [VERSION, QUOTA_VERSION],
   validate: delayError,
   decode: decodeDelay,
 };
@@ -58,7 +58,7 @@ export function encodeDelay(command: Omit<DelayCommand, 'kind'>): Uint8Array[] {
   const { time_ms, queue_id, producer, settled_below, items } = command;
   const head = Buffer.alloc(HEADER_BYTES);
   head.writeUInt8(DELAY_KIND, 0);
-  head.writeUInt8(command.has_share ? SHARED_VERSION : VERSION, 1);
+  head.writeUInt8(command.has_quota ? QUOTA_VERSION : VERSION, 1);
   head.writeBigUInt64LE(BigInt(time_ms), 2);
   head.writeInt32LE(queue_id, 10);
   head.write(producer ?? NO_PRODUCER, 14, 'hex');
@@ -94,7 +94,7 @@ function decodeDelay(view: Buffer): DelayCommand {
     producer: producer === NO_PRODUCER ? null : producer,
     settled_below: Number(view.readBigUInt64LE(22)),
     items,
-    ...(view.readUInt8(1) === SHARED_VERSION && { has_share: true }),
+    ...(view.readUInt8(1) === QUOTA_VERSION && { has_quota: true }),
   };
 }
 

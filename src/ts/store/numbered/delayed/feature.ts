@@ -52,7 +52,7 @@ function applyDelay(command: DelayCommand, group: GroupState, machine: StoreStat
   if (producer === null) for (const item of items) keep(item);
   else {
     const runs = items.map(({ sequence }) => ({ first: sequence, items: 1 }));
-    const owner = command.has_share ? queue_id : undefined;
+    const owner = command.has_quota ? queue_id : undefined;
     if (owner !== undefined && sequences.isForgotten(queue_id, { producer, runs }, owner)) {
       return { kept_items: 0, kept_bytes: 0, known_items: 0, is_forgotten: true };
     }

@@ -60,14 +60,14 @@ export async function delayItems(
     return refusal(RetCode.PROPOSE_FAST_REJECT);
   }
   const producer = isSequenced(request) ? producer_id.toString(16).padStart(16, '0') : null;
-  const has_share = producer !== null && hasFeature(log.featureLevel(group), 'producer_shares');
+  const has_quota = producer !== null && hasFeature(log.featureLevel(group), 'producer_quotas');
   const command = encodeDelay({
     time_ms,
     queue_id,
     producer,
     settled_below: toSafeNumber(settled_below),
     items,
-    has_share,
+    has_quota,
   });
   machine.proposed_delay_bytes += memory_bytes;
   const in_flight = gate.begin(group);

@@ -278,7 +278,7 @@ class GetOperation {
           scanned_max: former_items,
           bytes_max,
           cutoff: is_reply ? this.#cutoff() : null,
-          by_append_time: delay_ms > 0n || this.#isHeld(),
+          by_append_time: delay_ms > 0n || this.#isBlockedByRestoreHold(),
           wants_append_time: process_id !== 0n,
           wants: (item) => item.isFor(consumer_group_id) && !view.skips(item, queue.queue_id, consumer_group_id),
           value: (instance) => log.value(queue.group, instance),
@@ -337,7 +337,7 @@ class GetOperation {
    * as an absolute `atime`. The time spent long-polling is added to `atime`, so that items become due during the wait.
    */
   #cutoff(): Timestamp | null {
-    if (this.#isHeld()) return BEFORE_ALL_ITEMS;
+    if (this.#isBlockedByRestoreHold()) return BEFORE_ALL_ITEMS;
     const { delay_ms } = this.#request;
     if (delay_ms > 0n) return toTimestamp(Math.max(0, this.#dependencies.wall_ms() - Number(delay_ms)));
     const seconds = Number(this.#request.atime);
@@ -347,7 +347,7 @@ class GetOperation {
   }
 
   /** A restore hold lets only random Gets read, with which operators inspect a queue. */
-  #isHeld(): boolean {
+  #isBlockedByRestoreHold(): boolean {
     return !this.#request.random && this.#dependencies.machine.features(this.#group).last_restore.hold !== null;
   }
 

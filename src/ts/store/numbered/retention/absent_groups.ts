@@ -47,7 +47,7 @@ export class AbsentGroups {
       if (log.mastership(group).role !== 'master') this.#led_since_ms.delete(group);
       else if (!this.#led_since_ms.has(group)) this.#led_since_ms.set(group, now_ms());
     }
-    if (limits.unconsumed_hold_s === 0) return;
+    if (limits.unconsumed_retention_s === 0) return;
     const unrecorded = new Map<number, Set<string>>();
     for (const { group, cursors } of machine.queues()) {
       if (!this.#led_since_ms.has(group)) continue;
@@ -69,9 +69,9 @@ export class AbsentGroups {
   /** Moves the cursors of absent consumer groups past the items that are too old. The next trim deletes those items. */
   async expire(context: RetentionContext): Promise<void> {
     const { machine, limits, groupsOf } = context;
-    if (limits.unconsumed_hold_s === 0) return;
+    if (limits.unconsumed_retention_s === 0) return;
     const now_ms = this.#options.now_ms();
-    const wait_ms = Math.min(limits.unconsumed_hold_s * 1_000, POLL_WAIT_MS_MAX);
+    const wait_ms = Math.min(limits.unconsumed_retention_s * 1_000, POLL_WAIT_MS_MAX);
     const known = new Map<number, boolean>();
     const isAbsent = (consumer_group: number): boolean => {
       const is_absent = known.get(consumer_group) ?? !this.#hasPolled(consumer_group, context);

@@ -14,24 +14,29 @@ import type { StrandedItems } from './stranded_items.js';
 /** How much history is kept. */
 export interface RetentionLimits {
   /** Number of most recent instances of a Paxos group to keep. */
-  readonly hold_instances: number;
+  readonly retention_instances: number;
   /** Maximum age in seconds. 0 means no limit. */
-  readonly hold_s: number;
+  readonly retention_s: number;
   /** Maximum total size of the items, per Paxos group. */
-  readonly hold_bytes: number;
+  readonly retention_bytes: number;
   /** Maximum age, in seconds, of items kept for a consumer group that has never polled. 0 means no limit. */
-  readonly unconsumed_hold_s: number;
+  readonly unconsumed_retention_s: number;
 }
 
 /** Limits that delete an item as soon as all consumer groups have acknowledged it. */
-export const NO_HISTORY: RetentionLimits = { hold_instances: 0, hold_s: 0, hold_bytes: 0, unconsumed_hold_s: 0 };
+export const NO_HISTORY: RetentionLimits = {
+  retention_instances: 0,
+  retention_s: 0,
+  retention_bytes: 0,
+  unconsumed_retention_s: 0,
+};
 
 /** The result of one retention run. */
 export interface RetentionResult {
   /** All items that the run removed from the queue indexes, including the `dropped_items`. */
   readonly trimmed_items: number;
   /** Queues that keep everything because no consumer group is configured for them. */
-  readonly unclaimed_queues: readonly number[];
+  readonly queues_without_group: readonly number[];
   /** The consumer groups that have never acknowledged an item of a non-empty queue. */
   readonly never_consumed: readonly { readonly queue_id: number; readonly consumer_group: number }[];
   /**
@@ -52,7 +57,7 @@ export interface RetentionContext {
    */
   readonly stranded?: Pick<StrandedItems, 'trimLimit' | 'count'>;
   /** Queues from which nothing may be deleted for now. */
-  readonly held_queues?: ReadonlySet<number>;
+  readonly retained_queues?: ReadonlySet<number>;
   readonly limits: RetentionLimits;
   /** Highest applied instance of a Paxos group. */
   readonly appliedThrough: (group: number) => number;
@@ -65,13 +70,13 @@ export interface RetentionContext {
 /** Trims the indexes of all queues. */
 export function retain(context: RetentionContext): RetentionResult {
   const result = { trimmed_items: 0, dropped_items: 0 };
-  const unclaimed_queues: number[] = [];
+  const queues_without_group: number[] = [];
   const never_consumed: { queue_id: number; consumer_group: number }[] = [];
   for (const queue of context.machine.queues()) {
     if (queue.index.items === 0) continue;
     const groups = context.groupsOf(queue.queue_id);
     if (groups.length === 0 && context.stranded?.count(queue) !== 0) {
-      unclaimed_queues.push(queue.queue_id);
+      queues_without_group.push(queue.queue_id);
       continue;
     }
     const never = groups.filter((group) => isUnconsumed(queue, group, context.machine));
@@ -87,7 +92,7 @@ export function retain(context: RetentionContext): RetentionResult {
     // A group's timeline samples when its instances were appended, and how many item bytes they hold.
     context.machine.group(group).timeline.forgetBefore(context.machine.firstNeeded(group));
   }
-  return { unclaimed_queues, never_consumed, ...result };
+  return { queues_without_group, never_consumed, ...result };
 }
 
 /** The first instance of a Paxos group whose items are still within the history limits. */
@@ -95,21 +100,21 @@ function historyFrom(group: number, context: RetentionContext): number {
   const { machine, limits, now_ms, low_on_space, appliedThrough } = context;
   if (low_on_space) return Number.POSITIVE_INFINITY;
   const timeline = machine.group(group).timeline;
-  const by_count = appliedThrough(group) + 1 - limits.hold_instances;
-  const by_age = limits.hold_s === 0 ? 0 : timeline.firstAfter(now_ms - limits.hold_s * 1_000);
-  // The instance at which the newest `hold_bytes` bytes of items begin.
-  const by_size = timeline.firstOfNewest(limits.hold_bytes);
+  const by_count = appliedThrough(group) + 1 - limits.retention_instances;
+  const by_age = limits.retention_s === 0 ? 0 : timeline.firstAfter(now_ms - limits.retention_s * 1_000);
+  // The instance at which the newest `retention_bytes` bytes of items begin.
+  const by_size = timeline.firstOfNewest(limits.retention_bytes);
   return Math.max(by_count, by_age, by_size);
 }
 
 /**
- * The cursor up to which a queue's items are older than `unconsumed_hold_s` and are needed only by the `absent`
+ * The cursor up to which a queue's items are older than `unconsumed_retention_s` and are needed only by the `absent`
  * consumer groups.
  */
 export function expirableThrough(queue: QueueState, absent: readonly number[], context: RetentionContext): number {
   const { machine, limits, now_ms, groupsOf } = context;
   const others = groupsOf(queue.queue_id).filter((group) => !absent.includes(group));
-  const too_old_before = machine.group(queue.group).timeline.firstAfter(now_ms - limits.unconsumed_hold_s * 1_000);
+  const too_old_before = machine.group(queue.group).timeline.firstAfter(now_ms - limits.unconsumed_retention_s * 1_000);
   return Math.min(trimThrough(queue, others, context), queue.index.lastCursorBefore(too_old_before));
 }
 
@@ -130,7 +135,7 @@ export function isUnconsumed(
 
 /** The cursor up to which a queue's items are needed by no cursor group or lease group, and are not history. */
 function trimThrough(queue: QueueState, groups: readonly number[], context: RetentionContext): number {
-  if (context.held_queues?.has(queue.queue_id) === true) return CURSOR_NONE;
+  if (context.retained_queues?.has(queue.queue_id) === true) return CURSOR_NONE;
   return Math.min(
     ...groups.map((group) => queue.cursors.of(group).replicated_prev),
     context.stranded?.trimLimit(queue) ?? Number.POSITIVE_INFINITY,

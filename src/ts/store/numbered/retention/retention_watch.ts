@@ -14,10 +14,10 @@ export const GROWTH_ITEMS_MAX = 1_000_000;
 /** Returns the topic's retention limits for each of a store's `groups` Paxos groups. */
 export function retentionLimits(topic: Topic, groups: number): RetentionLimits {
   return {
-    hold_instances: Math.max(0, topic.store_paxos_hold_log_count),
-    hold_s: topic.store_hold_s,
-    hold_bytes: topic.store_hold_bytes / groups,
-    unconsumed_hold_s: topic.store_unconsumed_hold_s,
+    retention_instances: Math.max(0, topic.store_paxos_hold_log_count),
+    retention_s: topic.store_hold_s,
+    retention_bytes: topic.store_hold_bytes / groups,
+    unconsumed_retention_s: topic.store_unconsumed_hold_s,
   };
 }
 
@@ -25,7 +25,7 @@ export function retentionLimits(topic: Topic, groups: number): RetentionLimits {
 export class RetentionWatch {
   readonly #logger: Logger;
   /** `trimmed_items` counts all removed items, and `dropped_items` those among them that expired unconsumed. */
-  #last: RetentionResult = { trimmed_items: 0, unclaimed_queues: [], never_consumed: [], dropped_items: 0 };
+  #last: RetentionResult = { trimmed_items: 0, queues_without_group: [], never_consumed: [], dropped_items: 0 };
   #logged_unconsumed = '';
   #logged_stranded = '';
   readonly #dropped_stranded: Counter;
@@ -48,7 +48,7 @@ export class RetentionWatch {
     gauge(
       'phxqueue_store_unclaimed_queues',
       'Queues that hold items but have no configured consumer group',
-      () => this.#last.unclaimed_queues.length,
+      () => this.#last.queues_without_group.length,
     );
     gauge(
       'phxqueue_store_never_consumed',

@@ -29,7 +29,7 @@ import { firstReadable } from '../get/retained_range.js';
 import { CONSUMER_GROUP_MAX } from '../queue/cursors.js';
 
 /** How long the backlog of a consumer group that left a pub is kept: long enough to undo a mistake, but not forever. */
-export const UNSUBSCRIBED_HOLD_MS = 24 * 3_600_000;
+export const UNSUBSCRIBED_RETENTION_MS = 24 * 3_600_000;
 /** Items that one step of a scan reads from the index. */
 const SCAN_ITEMS_MAX = 1_024;
 /** Once a review has run for this long, `#search` reads only one batch of items from each remaining queue. */
@@ -273,11 +273,11 @@ export class StrandedItems {
 
   async #count(queue: QueueState, view: View, consumer_group: number, former: FormerGroup): Promise<void> {
     const { queue_id, index } = queue;
-    const is_unclaimed = view.groupsOf(queue_id).length === 0;
+    const has_no_group = view.groupsOf(queue_id).length === 0;
     const end = index.lastCursor;
     while (!this.#stopped && former.scanned_through < end) {
       const from = former.scanned_through;
-      const backlog_items = is_unclaimed ? SCAN_ITEMS_MAX : index.countAfter(from) - index.countAfter(former.left_at);
+      const backlog_items = has_no_group ? SCAN_ITEMS_MAX : index.countAfter(from) - index.countAfter(former.left_at);
       let subscribed = 0;
       let others = 0;
       const items_max = backlog_items > 0 ? Math.min(backlog_items, SCAN_ITEMS_MAX) : SCAN_ITEMS_MAX;
@@ -296,7 +296,7 @@ export class StrandedItems {
 
   #expire({ queue_id, index }: QueueState, watch: QueueWatch, consumer_group: number, former: FormerGroup): void {
     const { isDiskFull, now_ms, onDropped } = this.#options;
-    const is_due = now_ms() - former.noticed_ms >= UNSUBSCRIBED_HOLD_MS;
+    const is_due = now_ms() - former.noticed_ms >= UNSUBSCRIBED_RETENTION_MS;
     if (former.subscribed_items === 0 && former.unsubscribed_items > 0 && (is_due || isDiskFull())) {
       const reason = `the consumer group left the queue ${is_due ? 'a day ago' : 'and the disk is full'}`;
       onDropped(queue_id, consumer_group, former.unsubscribed_items, reason);

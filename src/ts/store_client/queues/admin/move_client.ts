@@ -7,10 +7,10 @@ import type { ArgumentsOf } from '../../../protocol/queues/methods.js';
 import type { CallOptions, QueueConnection } from '../connection/connection.js';
 
 /** How long one request keeps the catalog's master from starting a freeze. */
-const HOLD_MS = 10_000;
+const SWITCH_PAUSE_MS = 10_000;
 /** A source that was allowed to freeze has done so after one such pause. */
-const HOLD_POLL_MS = 1_200;
-const HOLD_POLLS_MAX = 20;
+const PAUSE_POLL_MS = 1_200;
+const PAUSE_POLLS_MAX = 20;
 
 /** Starts, lists and cancels moves. */
 export class MoveClient {
@@ -25,30 +25,30 @@ export class MoveClient {
     return this.#connection.callCatalog('StartMoves', request, options);
   }
 
-  /** Lists the unfinished moves. With `hold_ms`, the catalog's master starts no freeze for that long. */
-  async list(hold_ms = 0, options: CallOptions = {}): Promise<MovesResponse> {
+  /** Lists the unfinished moves. With `pause_ms`, the catalog's master starts no freeze for that long. */
+  async list(pause_ms = 0, options: CallOptions = {}): Promise<MovesResponse> {
     const has_level = await this.#connection.levels.has('moves', options, [
       await this.#connection.findCatalog(options),
     ]);
     if (!has_level) return { moves: [], switch_count: 0, left_out: 0, started_empty: [] };
-    return this.#connection.callCatalog('ListMoves', { hold_ms }, options);
+    return this.#connection.callCatalog('ListMoves', { hold_ms: pause_ms }, options);
   }
 
   /**
    * Waits until no partition is switching, and delays further switches for some seconds. Resolves to a function that
    * rejects if a partition has switched all the same, as it may after a failover of the catalog's master.
    */
-  async holdSwitches(options: CallOptions = {}): Promise<() => Promise<void>> {
+  async pauseSwitches(options: CallOptions = {}): Promise<() => Promise<void>> {
     const switching = new QueueError('unavailable', 'a partition was switching to another store: try again');
-    for (let polls = 0; polls < HOLD_POLLS_MAX; polls += 1) {
+    for (let polls = 0; polls < PAUSE_POLLS_MAX; polls += 1) {
       // Without moves there is nothing to delay, and a move that starts after the backup should not have to wait.
-      const { moves, switch_count } = await this.list(polls === 0 ? 0 : HOLD_MS, options);
+      const { moves, switch_count } = await this.list(polls === 0 ? 0 : SWITCH_PAUSE_MS, options);
       if (moves.every(({ phase }) => polls > 1 && phase !== 'frozen' && phase !== 'switched')) {
         return async () => {
           if ((await this.list(0, options)).switch_count !== switch_count) throw switching;
         };
       }
-      if (polls > 0) await sleep(this.#connection.environment, HOLD_POLL_MS);
+      if (polls > 0) await sleep(this.#connection.environment, PAUSE_POLL_MS);
     }
     throw switching;
   }

@@ -14,7 +14,7 @@ import { QueueError } from '../../../protocol/queues/errors.js';
 import type { CallOptions, QueueConnection } from '../connection/connection.js';
 
 const INCARNATION_DIGITS = 16;
-/** The most Paxos groups of a store whose holds are being ended at once. */
+/** The most Paxos groups of a store whose restore holds are being ended at once. */
 const RESUMED_AT_ONCE_MAX = 8;
 const NEVER_RESTORED: RestoreState = { restore_id: '', is_held: false, paxos_groups: 0 };
 
@@ -27,7 +27,7 @@ export interface StoreRestore extends RestoreState {
 export interface ClusterRestore {
   /** Changes with every restore or recovery of any store. */
   readonly incarnation: string;
-  readonly held_stores: readonly StoreRestore[];
+  readonly stores_with_restore_hold: readonly StoreRestore[];
 }
 
 /** Shows and ends the restore hold, and passes on the reports of relays. */
@@ -38,7 +38,7 @@ export class RestoreClient {
     this.#connection = connection;
   }
 
-  /** Asks every store. Its Paxos group 0 answers for it, because that group's hold ends last. */
+  /** Asks every store. Its Paxos group 0 answers for it, because that group's restore hold ends last. */
   async state(options: CallOptions = {}): Promise<ClusterRestore> {
     const ids = this.#connection.topology().stores.map(({ store_id }) => store_id);
     if (ids.length === 0) throw new QueueError('unavailable', 'the gateway knows no store yet');
@@ -46,13 +46,15 @@ export class RestoreClient {
     const restore_ids = stores.flatMap(({ restore_id }) => restore_id || []);
     return {
       incarnation: hash('sha256', restore_ids.join()).slice(0, INCARNATION_DIGITS),
-      held_stores: stores.filter(({ is_held }) => is_held),
+      stores_with_restore_hold: stores.filter(({ is_held }) => is_held),
     };
   }
 
-  /** Ends the holds that `state` has found. After a failure, `state` still lists every store that has a held group. */
-  async resume({ held_stores }: ClusterRestore, options: CallOptions = {}): Promise<void> {
-    for (const { store_id, restore_id, paxos_groups } of held_stores) {
+  /**
+   * Ends the restore holds that `state` has found. After a failure, `state` still lists every store with a held group.
+   */
+  async resume({ stores_with_restore_hold }: ClusterRestore, options: CallOptions = {}): Promise<void> {
+    for (const { store_id, restore_id, paxos_groups } of stores_with_restore_hold) {
       const end = async (paxos_group: number): Promise<void> => {
         const target = paxosGroupTarget(store_id, paxos_group);
         const { is_held } = await this.#connection.callAddress('EndRestoreHold', target, { restore_id }, options);
@@ -67,12 +69,12 @@ export class RestoreClient {
 
   /** Counts the workflows of the held stores that may have run in the lost time, and lists the first `limit`. */
   async workflows(
-    { held_stores }: ClusterRestore,
+    { stores_with_restore_hold }: ClusterRestore,
     limit: number,
     options: CallOptions = {},
   ): Promise<{ count: number; workflows: RestoredWorkflow[] }> {
     const found = { count: 0, workflows: [] as RestoredWorkflow[] };
-    for (const { store_id, paxos_groups } of held_stores) {
+    for (const { store_id, paxos_groups } of stores_with_restore_hold) {
       for (let paxos_group = 0; paxos_group < paxos_groups; paxos_group += 1) {
         const target = paxosGroupTarget(store_id, paxos_group);
         let from: JournalPlace | undefined;

@@ -115,7 +115,7 @@ export interface ChildPage {
 }
 
 /** The partition of a lease, and the fields that every write under it has. */
-interface HeldLease {
+interface ResolvedLease {
   readonly partition: { readonly queue: QueueEntry; readonly index: number; readonly group_id: number };
   readonly fields: Pick<ArgumentsOf<'RecordStep'>, 'id' | 'lease' | 'generation' | 'catches_abort' | 'start_rank'>;
 }
@@ -293,7 +293,7 @@ export class WorkflowClient {
     });
   }
 
-  async #leaseOf(name: string, write: JournalWrite, options: CallOptions | undefined): Promise<HeldLease> {
+  async #leaseOf(name: string, write: JournalWrite, options: CallOptions | undefined): Promise<ResolvedLease> {
     const parse = (queue: QueueEntry): [QueueEntry, Receipt] | null => {
       const receipt = parseReceipt(queue, write.receipt);
       return receipt !== null && receipt.group_id <= queue.last_group_id ? [queue, receipt] : null;
@@ -311,7 +311,7 @@ export class WorkflowClient {
   }
 
   #step(
-    { partition, fields }: HeldLease,
+    { partition, fields }: ResolvedLease,
     step: ArgumentsOf<'RecordStep'>,
     options: CallOptions | undefined,
   ): Promise<StepResponse> {

@@ -1,9 +1,9 @@
-/** How long claims last, and when a new master hands out groups. Nothing here connects to a URL. */
+/** How long assignments last, and when a new master hands out groups. Nothing here connects to a URL. */
 import test from 'ava';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { ClaimPushesRequest, Init } from '../../../../../src/ts/protocol/messages.js';
-import { groupKey, PUSH_CLAIM_MS } from '../../../../../src/ts/protocol/queues/push.js';
-import { PushClaims } from '../../../../../src/ts/store/named/master/push/assignments.js';
+import { groupKey, PUSH_ASSIGNMENT_MS } from '../../../../../src/ts/protocol/queues/push.js';
+import { PushAssignments } from '../../../../../src/ts/store/named/master/push/assignments.js';
 import { like } from '../../../../support/like.js';
 import { startMaster } from '../fixture.js';
 
@@ -16,69 +16,69 @@ const SET_PUSH = {
   random_secret: `whsec_${'A'.repeat(32)}`,
 };
 
-/** The claims of a new master, in a cluster with one group that pushes. */
-function newClaims() {
-  const claims = new PushClaims();
+/** The assignments of a new master, in a cluster with one group that pushes. */
+function newAssignments() {
+  const assignments = new PushAssignments();
   /** Returns whether a gateway serves the group after its call. */
-  const claim = (gateway: string, now_ms: number, fields: Init<ClaimPushesRequest> = {}) =>
-    claims.claim(complete('ClaimPushesRequest', { gateway, ...fields }), gateway, [KEY], now_ms).has(KEY);
-  return { claims, claim };
+  const renew = (gateway: string, now_ms: number, fields: Init<ClaimPushesRequest> = {}) =>
+    assignments.renew(complete('ClaimPushesRequest', { gateway, ...fields }), gateway, [KEY], now_ms).has(KEY);
+  return { assignments, renew };
 }
 
-test('a new master hands out a group only once the claims under an earlier master have ended', (t) => {
-  const { claim } = newClaims();
-  t.false(claim('first', 0));
-  t.false(claim('first', PUSH_CLAIM_MS - 1));
-  t.true(claim('first', PUSH_CLAIM_MS));
+test('a new master hands out a group only once the assignments under an earlier master have ended', (t) => {
+  const { renew } = newAssignments();
+  t.false(renew('first', 0));
+  t.false(renew('first', PUSH_ASSIGNMENT_MS - 1));
+  t.true(renew('first', PUSH_ASSIGNMENT_MS));
 });
 
 test('that wait also begins when a group starts to push', (t) => {
-  const { claims, claim } = newClaims();
-  claims.noteNewGroup(groupKey(2, 1), 0);
-  claim('first', PUSH_CLAIM_MS - 1);
-  t.true(claim('first', PUSH_CLAIM_MS));
+  const { assignments, renew } = newAssignments();
+  assignments.noteNewGroup(groupKey(2, 1), 0);
+  renew('first', PUSH_ASSIGNMENT_MS - 1);
+  t.true(renew('first', PUSH_ASSIGNMENT_MS));
 });
 
-test('a master that has heard from no gateway for the length of a claim waits again', (t) => {
-  const { claim } = newClaims();
-  claim('first', 0);
-  t.false(claim('first', PUSH_CLAIM_MS));
+test('a master that has heard from no gateway for the length of an assignment waits again', (t) => {
+  const { renew } = newAssignments();
+  renew('first', 0);
+  t.false(renew('first', PUSH_ASSIGNMENT_MS));
 });
 
 test('a new group skips the wait only until a gateway has served it', (t) => {
-  const { claims, claim } = newClaims();
-  claims.noteNewGroup(KEY, 0);
-  t.true(claim('first', 1));
-  claim('first', 2, { is_leaving: true });
-  t.false(claim('second', 3));
+  const { assignments, renew } = newAssignments();
+  assignments.noteNewGroup(KEY, 0);
+  t.true(renew('first', 1));
+  renew('first', 2, { is_leaving: true });
+  t.false(renew('second', 3));
 });
 
 test('a new group that no gateway has taken does not skip a later wait', (t) => {
-  const { claims, claim } = newClaims();
-  claims.noteNewGroup(KEY, 0);
-  for (const now_ms of [1, PUSH_CLAIM_MS]) claim('first', now_ms, { is_leaving: true });
-  t.false(claim('second', 3 * PUSH_CLAIM_MS));
+  const { assignments, renew } = newAssignments();
+  assignments.noteNewGroup(KEY, 0);
+  for (const now_ms of [1, PUSH_ASSIGNMENT_MS]) renew('first', now_ms, { is_leaving: true });
+  t.false(renew('second', 3 * PUSH_ASSIGNMENT_MS));
 });
 
-test('the group of a silent gateway goes to another one when the claim ends', (t) => {
-  const { claim } = newClaims();
-  claim('first', 0, { reports: [REPORT] });
-  t.false(claim('second', PUSH_CLAIM_MS - 1));
-  t.true(claim('second', PUSH_CLAIM_MS));
+test('the group of a silent gateway goes to another one when the assignment ends', (t) => {
+  const { renew } = newAssignments();
+  renew('first', 0, { reports: [REPORT] });
+  t.false(renew('second', PUSH_ASSIGNMENT_MS - 1));
+  t.true(renew('second', PUSH_ASSIGNMENT_MS));
 });
 
-test('the report on a group is that of its gateway, for as long as the claim lasts', (t) => {
-  const { claims, claim } = newClaims();
-  claim('idle', 0);
-  claim('serving', 0, { reports: [REPORT] });
-  like(t, claims.reportOn(KEY, PUSH_CLAIM_MS - 1), REPORT);
-  t.is(claims.reportOn(KEY, PUSH_CLAIM_MS), undefined);
+test('the report on a group is that of its gateway, for as long as the assignment lasts', (t) => {
+  const { assignments, renew } = newAssignments();
+  renew('idle', 0);
+  renew('serving', 0, { reports: [REPORT] });
+  like(t, assignments.reportOn(KEY, PUSH_ASSIGNMENT_MS - 1), REPORT);
+  t.is(assignments.reportOn(KEY, PUSH_ASSIGNMENT_MS), undefined);
 });
 
 test('a receiver counts as down only if its report says so', (t) => {
-  const { claims, claim } = newClaims();
-  claim('first', 0, { reports: [REPORT] });
-  t.is(claims.downReports(0).size, 0);
+  const { assignments, renew } = newAssignments();
+  renew('first', 0, { reports: [REPORT] });
+  t.is(assignments.downReports(0).size, 0);
 });
 
 test('a change of its settings does not let a new master hand out a group at once', async (t) => {
@@ -97,7 +97,7 @@ test('a gateway learns whether any group pushes', async (t) => {
   t.true(await isUsed());
 });
 
-test('claims search the catalog once for each of its versions', async (t) => {
+test('renewing gateways search the catalog once for each of its versions', async (t) => {
   const { store, callCatalog } = await startMaster(t);
   const { catalog } = store.machine.features(0);
   const entries = catalog.entries.bind(catalog);

@@ -18,8 +18,8 @@ const CARRY_BYTES_PER_MS = (16 * MIB) / 1_000;
 const CARRY_OVERHEAD_BYTES = 32;
 /** The default of the option `garbage_bytes_min`. */
 const GARBAGE_BYTES_MIN = 8 * MIB;
-/** An extra checkpoint must free at least this share of the state that it writes. */
-const FREED_SHARE_MIN = 1 / 4;
+/** An extra checkpoint must free at least this fraction of the state that it writes. */
+const FREED_FRACTION_MIN = 1 / 4;
 
 /** A reference and the table that holds it. */
 interface OldRecord extends Pick<CarriedRecord, 'table' | 'group_id'> {
@@ -87,7 +87,7 @@ export class Compactor {
     const is_idle = total_bytes === last.total_bytes;
     const peak_bytes = Math.max(needed_bytes, is_idle ? total_bytes - last.freed_bytes : last.peak_bytes);
     // Millions of `dedup_id`s need no log, and would otherwise be written again after each small burst.
-    const cost_bytes = FREED_SHARE_MIN * this.#context.state(paxos_group).state_bytes;
+    const cost_bytes = FREED_FRACTION_MIN * this.#context.state(paxos_group).state_bytes;
     const is_due = peak_bytes - needed_bytes >= Math.max(this.#garbage_bytes_min, needed_bytes, cost_bytes);
     const freed_bytes = is_due ? total_bytes - needed_bytes : last.freed_bytes;
     this.#sizes.set(timeline, { total_bytes, freed_bytes, peak_bytes: is_due ? needed_bytes : peak_bytes });

@@ -5,7 +5,7 @@ import type { QueueConnection } from '../../../../store_client/queues/connection
 import type { QueueContext } from '../../context.js';
 import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
 import { blankEntry } from '../catalog/directory.js';
-import { Holdings } from '../catalog/reconciliation.js';
+import { Inventory } from '../catalog/reconciliation.js';
 import { callCopy } from '../moves/copies.js';
 import { BackgroundTasks } from './background.js';
 import { type CatalogMaster, requireQueue } from './catalog_master.js';
@@ -70,9 +70,9 @@ export class Reconciler {
   async confirm(): Promise<void> {
     const { logger, view } = this.#context.options;
     if (!this.#master.directory().catalog.moves.is_restored) return;
-    const { holdings, heard } = await this.#survey(view().stores.map(({ store_id }) => store_id));
-    await this.#followMoves(holdings);
-    await this.#catchUp(holdings, heard);
+    const { inventory, heard } = await this.#survey(view().stores.map(({ store_id }) => store_id));
+    await this.#followMoves(inventory);
+    await this.#catchUp(inventory, heard);
     await this.#trustPlacements();
     logger.warn('an operator has confirmed the partitions of the restored catalog');
   }
@@ -104,16 +104,16 @@ export class Reconciler {
     const uids = (): number[] => Array.from(catalog().entries(), ({ queue_uid }) => queue_uid);
     const [known, last_uid] = [new Set(uids()), catalog().last_queue_uid];
     const ids = stores.map(({ id }) => id);
-    const { holdings, heard, failures } = await this.#survey(ids);
+    const { inventory, heard, failures } = await this.#survey(ids);
     const outages = failures.filter((failure) => !hasReason(failure, 'upgrade_required'));
     if (outages.length > 0) {
-      // A silent store holds up only its own queues, unless a partition may have moved there unnoticed.
-      if (!this.#is_restored) await this.#catchUp(holdings, heard);
+      // A silent store delays only its own queues, unless a partition may have moved there unnoticed.
+      if (!this.#is_restored) await this.#catchUp(inventory, heard);
       throw outages[0];
     }
-    if (this.#is_restored) this.#checkAllHeard(ids, holdings);
-    await this.#followMoves(holdings);
-    await this.#catchUp(holdings, heard);
+    if (this.#is_restored) this.#checkAllHeard(ids, inventory);
+    await this.#followMoves(inventory);
+    await this.#catchUp(inventory, heard);
     if (failures.length > 0) {
       // A store of release 0.3.0 cannot list its partitions, but none has moved there.
       await this.#trustPlacements();
@@ -121,7 +121,7 @@ export class Reconciler {
     }
     // A queue that was created or deleted during the listing is not lost.
     const last_new_uid = catalog().last_queue_uid;
-    const lost = [...holdings.held].filter(([uid]) => !known.has(uid) && (uid <= last_uid || uid > last_new_uid));
+    const lost = [...inventory.stored].filter(([uid]) => !known.has(uid) && (uid <= last_uid || uid > last_new_uid));
     const is_catalog_older = stores[0]?.id === view().store_id;
     let refusal: QueueError | undefined;
     for (const [, partitions] of lost) {
@@ -134,18 +134,18 @@ export class Reconciler {
         );
         continue;
       }
-      const name = holdings.nameFor(this.#master.directory(), queue, is_catalog_older);
+      const name = inventory.nameFor(this.#master.directory(), queue, is_catalog_older);
       await this.#master.change(name, (directory) => {
-        const is_free = holdings.nameFor(directory, queue, is_catalog_older) === name;
+        const is_free = inventory.nameFor(directory, queue, is_catalog_older) === name;
         if (!is_free || uids().includes(queue.queue_uid))
           throw new QueueError('unavailable', 'the catalog has changed');
-        return holdings.adopt(directory, name, queue, is_catalog_older);
+        return inventory.adopt(directory, name, queue, is_catalog_older);
       });
       logger.warn({ queue: queue.name, name }, 'listing a queue that the catalog lacked after a restore');
     }
-    const isDead = (entry: QueueEntry): boolean => holdings.revive(entry) !== entry;
+    const isDead = (entry: QueueEntry): boolean => inventory.revive(entry) !== entry;
     for (const { name, queue_uid } of catalog().entries().filter(isDead)) {
-      await this.#master.change(name, (directory) => holdings.revive(requireQueue(directory, name, queue_uid)));
+      await this.#master.change(name, (directory) => inventory.revive(requireQueue(directory, name, queue_uid)));
       logger.warn({ queue: name }, 'replaced the deleted partitions of a restored queue by empty ones');
     }
     await this.#trustPlacements();
@@ -153,33 +153,33 @@ export class Reconciler {
   }
 
   /** Adopts the placements that are newer than the catalog's, and stops the copies that they have replaced. */
-  async #followMoves(holdings: Holdings): Promise<void> {
+  async #followMoves(inventory: Inventory): Promise<void> {
     for (const listed of this.#master.directory().catalog.entries()) {
       const { name, queue_uid, cluster_id } = listed;
-      if (holdings.follow(listed) !== listed) {
+      if (inventory.follow(listed) !== listed) {
         await this.#master.changeMoves(({ catalog }) => {
           const entry = catalog.get(name);
-          return entry === undefined ? null : { queue: holdings.follow(entry), moves: { switches: true } };
+          return entry === undefined ? null : { queue: inventory.follow(entry), moves: { switches: true } };
         });
         this.#context.options.logger.warn(
           { queue: name },
           'listing the moves of a queue that the catalog lacked after a restore',
         );
       }
-      for (const { address } of holdings.outdated(holdings.follow(listed))) {
+      for (const { address } of inventory.outdated(inventory.follow(listed))) {
         await callCopy(this.#connection, { queue_uid, cluster_id, ...address }, { step: 'suspend' });
       }
     }
   }
 
   /** Adopts the newer settings and groups of the restored queues whose stores have answered, and lets them change again. */
-  async #catchUp(holdings: Holdings, heard: readonly number[]): Promise<void> {
+  async #catchUp(inventory: Inventory, heard: readonly number[]): Promise<void> {
     const { logger, view } = this.#context.options;
     const settled = [...heard, ...(view().removed_stores ?? [])];
     const { catalog } = this.#master.directory();
     const restored = catalog.entries().filter(({ queue_uid }) => catalog.moves.restored_versions.has(queue_uid));
     for (const listed of restored) {
-      if (!holdings.follow(listed).partitions.every(({ store_id }) => settled.includes(store_id))) continue;
+      if (!inventory.follow(listed).partitions.every(({ store_id }) => settled.includes(store_id))) continue;
       const { name, queue_uid } = listed;
       let adopted: QueueEntry | undefined;
       await this.#master.changeMoves((directory) => {
@@ -188,7 +188,7 @@ export class Reconciler {
           directory.catalog.moves.restored_versions.get(queue_uid),
         ];
         if (entry === undefined || version === undefined) return null;
-        const [queue, moves] = [holdings.catchUp(directory, entry, version), { compared_queue: queue_uid }];
+        const [queue, moves] = [inventory.catchUp(directory, entry, version), { compared_queue: queue_uid }];
         if (queue === entry) return { moves };
         adopted = queue;
         return { queue, moves };
@@ -205,7 +205,7 @@ export class Reconciler {
   }
 
   /** Throws unless these are all the stores. Only another store can tell which ones were added after a backup. */
-  #checkAllHeard(ids: readonly number[], { known_stores }: Holdings): void {
+  #checkAllHeard(ids: readonly number[], { known_stores }: Inventory): void {
     const { removed_stores = [] } = this.#context.options.view();
     const unheard = [...known_stores].find((id) => !ids.includes(id) && !removed_stores.includes(id));
     if (unheard !== undefined) throw new QueueError('unavailable', `store ${unheard} is newer than the catalog`);
@@ -221,15 +221,15 @@ export class Reconciler {
    * Collects the partitions of the stores that answer, and the errors of the others. `heard` includes the stores of
    * release 0.3.0, which answer that they cannot list any.
    */
-  async #survey(ids: readonly number[]): Promise<{ holdings: Holdings; heard: number[]; failures: unknown[] }> {
-    const holdings = new Holdings();
+  async #survey(ids: readonly number[]): Promise<{ inventory: Inventory; heard: number[]; failures: unknown[] }> {
+    const inventory = new Inventory();
     const results = await Promise.allSettled(ids.map(async (id) => [id, await this.#list(id)] as const));
-    for (const result of results) if (result.status === 'fulfilled') holdings.add(...result.value);
+    for (const result of results) if (result.status === 'fulfilled') inventory.add(...result.value);
     const silent = results.map(
       (result) => result.status === 'rejected' && !hasReason(result.reason, 'upgrade_required'),
     );
     const failures = results.flatMap((result) => (result.status === 'rejected' ? result.reason : []));
-    return { holdings, heard: ids.filter((_, at) => !silent[at]), failures };
+    return { inventory, heard: ids.filter((_, at) => !silent[at]), failures };
   }
 
   /** Asks the master of each Paxos group of a store. */

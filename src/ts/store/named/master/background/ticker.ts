@@ -1,7 +1,7 @@
 import { allEnded } from '../../../../common/promises/all_ended.js';
 import { hasReason } from '../../../../protocol/queues/errors.js';
 import { type QueueContext, targetOf } from '../../context.js';
-import { FULL_DISK_SHARE, type HistoryShare, historyShares } from '../../memory/history_quotas.js';
+import { FULL_DISK_QUOTA, type HistoryQuota, historyQuotas } from '../../memory/history_quotas.js';
 import type { Times } from '../../replicated/leases/command.js';
 import { historyBytes } from '../../replicated/leases/history.js';
 import type { Partition } from '../../replicated/leases/partition.js';
@@ -15,14 +15,14 @@ import { TickCandidates } from './tick_candidates.js';
 const CLOCK_REPLICATION_MS = 5_000;
 /** The sweep sets the timers that lie further ahead. */
 const TIMER_MS_MAX = 10_000;
-/** A sweep repeats its tick while a partition's history exceeds its share by more than this. */
+/** A sweep repeats its tick while a partition's history exceeds its quota by more than this. */
 const HISTORY_MARGIN_BYTES = 1024 * 1024;
 
 /** The work that one periodic check of a Paxos group has found. */
 interface Sweep {
   readonly now: Times;
   /** The size of the history that a partition may keep, if it has a limit. */
-  readonly historyShare: (partition: Partition) => HistoryShare | undefined;
+  readonly historyQuota: (partition: Partition) => HistoryQuota | undefined;
   /** The partitions that still need a tick. */
   readonly stale: Set<Partition>;
 }
@@ -37,8 +37,8 @@ export class Ticker {
   readonly #candidates: TickCandidates;
   /** By Paxos group; `at_ms` is on the local monotonic clock. */
   readonly #timers = new Map<number, { readonly at_ms: number; readonly cancel: () => void }>();
-  /** The Paxos groups whose next round also checks retention and history, each with its `historyShare`. */
-  readonly #sweeps = new Map<number, Sweep['historyShare']>();
+  /** The Paxos groups whose next round also checks retention and history, each with its `historyQuota`. */
+  readonly #sweeps = new Map<number, Sweep['historyQuota']>();
 
   constructor(context: QueueContext) {
     this.#context = context;
@@ -62,11 +62,11 @@ export class Ticker {
     this.#context.full_disk.refresh();
     if (paxos_groups.length === 0) return;
     const { hasSpace, hasFullFollower } = this.#context.options;
-    const shares = historyShares(this.#context);
+    const quotas = historyQuotas(this.#context);
     for (const paxos_group of paxos_groups) {
       // A follower cannot trim the history by itself, so it would stay full after the others have found space.
       const is_full = !hasSpace(paxos_group) || hasFullFollower?.(paxos_group) === true;
-      this.#sweeps.set(paxos_group, (partition) => (is_full ? FULL_DISK_SHARE : shares.get(partition)));
+      this.#sweeps.set(paxos_group, (partition) => (is_full ? FULL_DISK_QUOTA : quotas.get(partition)));
       this.#start(paxos_group);
     }
   }
@@ -97,8 +97,8 @@ export class Ticker {
     const context = this.#context;
     let sweep: Sweep | null = null;
     while (context.leads(paxos_group)) {
-      const historyShare = this.#sweeps.get(paxos_group);
-      if (historyShare !== undefined) sweep = this.#planSweep(paxos_group, historyShare);
+      const historyQuota = this.#sweeps.get(paxos_group);
+      if (historyQuota !== undefined) sweep = this.#planSweep(paxos_group, historyQuota);
       this.#sweeps.delete(paxos_group);
       const now = context.now(paxos_group);
       const partitions = this.#candidates.list(paxos_group);
@@ -118,13 +118,13 @@ export class Ticker {
     }
   }
 
-  #planSweep(paxos_group: number, historyShare: Sweep['historyShare']): Sweep {
+  #planSweep(paxos_group: number, historyQuota: Sweep['historyQuota']): Sweep {
     const now = this.#context.now(paxos_group);
     const state = this.#context.state(paxos_group);
     const partitions = this.#candidates.list(paxos_group, (each, end) => this.#isIdleUntil(each, end));
     const stale = partitions.filter((each) => this.#isStale(each, now));
-    // The share of an idle partition shrinks when other queues grow.
-    for (const each of state.values()) if (exceeds(each, historyShare(each))) stale.push(each);
+    // The quota of an idle partition shrinks when other queues grow.
+    for (const each of state.values()) if (exceeds(each, historyQuota(each))) stale.push(each);
     // A tick of any one partition replicates the clock of the whole Paxos group.
     if (now.clock_ms - state.clock_ms >= CLOCK_REPLICATION_MS) stale.push(...partitions.filter(usesClock).slice(0, 1));
     // It also converts the partitions after the Paxos group has reached feature level 3.
@@ -132,13 +132,13 @@ export class Ticker {
     if (this.#context.hasFeature(paxos_group, 'wall_clock_waits'))
       stale.push(...partitions.filter(hasUnconvertedWaits));
     for (const each of stale) this.#candidates.add(paxos_group, each);
-    return { now, historyShare, stale: new Set(stale) };
+    return { now, historyQuota, stale: new Set(stale) };
   }
 
   async #tick(partition: Partition, sweep: Sweep | null): Promise<void> {
-    const share = sweep?.stale.has(partition) === true ? sweep.historyShare(partition) : undefined;
+    const quota = sweep?.stale.has(partition) === true ? sweep.historyQuota(partition) : undefined;
     const records_cut = this.#context.hasFeature(this.#context.paxosGroupOf(partition), 'history_cuts');
-    const command = { history_bytes_max: share?.bytes, history_limit: records_cut ? share?.limit : undefined };
+    const command = { history_bytes_max: quota?.bytes, history_limit: records_cut ? quota?.limit : undefined };
     const ticked = this.#context.apply(targetOf(partition), 'tick', command);
     const expired = await ticked.catch(ignoreDeletion);
     for (const [group, messages] of expired) {
@@ -147,7 +147,7 @@ export class Ticker {
     }
     if (sweep === null || !sweep.stale.has(partition)) return;
     // The sweep's own time and a margin on the size keep steady traffic from prolonging the sweep.
-    const is_oversized = exceeds(partition, share, HISTORY_MARGIN_BYTES);
+    const is_oversized = exceeds(partition, quota, HISTORY_MARGIN_BYTES);
     if (!is_oversized && !this.#isStale(partition, sweep.now)) sweep.stale.delete(partition);
   }
 
@@ -166,8 +166,8 @@ export class Ticker {
   }
 }
 
-function exceeds(partition: Partition, share: HistoryShare | undefined, margin_bytes = 0): boolean {
-  return share !== undefined && historyBytes(partition) > share.bytes + margin_bytes;
+function exceeds(partition: Partition, quota: HistoryQuota | undefined, margin_bytes = 0): boolean {
+  return quota !== undefined && historyBytes(partition) > quota.bytes + margin_bytes;
 }
 
 /** The deletion or freeze of one queue must not end the round, because other queues wait for its timer. */

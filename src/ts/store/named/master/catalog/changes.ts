@@ -22,7 +22,7 @@ import {
 } from '../../../../protocol/queues/settings.js';
 import type { Catalog } from '../../replicated/catalog/state.js';
 import { blankEntry, type Directory } from './directory.js';
-import { placePartitions, type StoreShare } from './placement.js';
+import { placePartitions, type StoreWeight } from './placement.js';
 
 /** Maximum number of entries in the catalog. */
 export const QUEUES_MAX = 10_000;
@@ -38,7 +38,7 @@ export interface NewQueue {
 }
 
 /** Creates a queue. If it exists with the given settings and groups, returns its entry. */
-export function createQueue(directory: Directory, stores: readonly StoreShare[], queue: NewQueue): QueueEntry {
+export function createQueue(directory: Directory, stores: readonly StoreWeight[], queue: NewQueue): QueueEntry {
   const { name, groups } = queue;
   checkName('queue', name);
   checkSettings(queue.settings);

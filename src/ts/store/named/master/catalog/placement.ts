@@ -11,19 +11,19 @@ const LAST_PARTITION_NUMBER = 2 ** 31 - 1;
 /** The fractional parts of this number's multiples cover the range from 0 to 1 evenly. */
 const GOLDEN_RATIO = (1 + Math.sqrt(5)) / 2;
 
-/** A store, and its share of a queue's partitions. */
-export type StoreShare = Pick<StoreEntry, 'store_id' | 'scale'>;
+/** A store, and the weight by which it gets a queue's partitions. */
+export type StoreWeight = Pick<StoreEntry, 'store_id' | 'scale'>;
 
 /**
- * Returns the stores for a new queue. Those in `named` get equal shares, whatever their weights. `configured` has the
- * stores from the files or, for `phxqueue serve`, the scale 0 for each store that is down or full. Throws
- * QueueError.
+ * Returns the stores for a new queue. Those in `named` get equally many partitions, whatever their weights.
+ * `configured` has the stores from the files or, for `phxqueue serve`, the scale 0 for each store that is down or full.
+ * Throws QueueError.
  */
 export function storesForQueue(
   list: StoreList,
-  configured: readonly StoreShare[],
+  configured: readonly StoreWeight[],
   named: readonly number[],
-): readonly StoreShare[] {
+): readonly StoreWeight[] {
   const active = list.stores.filter(({ state }) => state === 'active');
   const stores = list.version === 0 ? configured : active.map(({ id, weight }) => ({ store_id: id, scale: weight }));
   const ids = stores.map(({ store_id }) => store_id);
@@ -51,7 +51,7 @@ export function checkPlacement(entry: QueueEntry, named: readonly number[]): voi
  * and the partitions are evenly spaced points in that range. Their offset changes with each queue, so that small queues
  * are spread too. A store's partitions get consecutive numbers, which spreads them over its Paxos groups.
  */
-export function placePartitions(catalog: Catalog, stores: readonly StoreShare[], count: number): PartitionAddress[] {
+export function placePartitions(catalog: Catalog, stores: readonly StoreWeight[], count: number): PartitionAddress[] {
   const has_scales = stores.some(({ scale }) => scale > 0);
   let total = 0;
   const ranges = stores.map(({ store_id, scale }) => {

@@ -17,16 +17,16 @@ import { leadsTo } from './changes.js';
 import type { Directory } from './directory.js';
 
 /** A partition that a store holds. */
-export interface HeldPartition {
+export interface StoredPartition {
   readonly queue: QueueEntry;
   readonly index: number;
   readonly address: PartitionAddress;
 }
 
 /** What the stores hold, and which queues they have deleted. */
-export class Holdings {
+export class Inventory {
   /** The partitions of named queues, by queue uid. */
-  readonly held = new Map<number, HeldPartition[]>();
+  readonly stored = new Map<number, StoredPartition[]>();
   /** The stores that any of the answering stores takes for active. */
   readonly known_stores = new Set<number>();
   /** By queue uid and index: the completed placement with the highest epoch. */
@@ -53,8 +53,8 @@ export class Holdings {
       const { queue, index } = config;
       this.#installed.set(queue.queue_uid, [...(this.#installed.get(queue.queue_uid) ?? []), queue]);
       if (queue.pub_id !== 0) continue;
-      const others = this.held.get(queue.queue_uid) ?? [];
-      this.held.set(queue.queue_uid, [...others, { queue, index, address: { store_id, queue_id } }]);
+      const others = this.stored.get(queue.queue_uid) ?? [];
+      this.stored.set(queue.queue_uid, [...others, { queue, index, address: { store_id, queue_id } }]);
     }
   }
 
@@ -90,8 +90,8 @@ export class Holdings {
   }
 
   /** The copies that the stores hold of partitions that have moved elsewhere. */
-  outdated(entry: QueueEntry): HeldPartition[] {
-    return (this.held.get(entry.queue_uid) ?? []).filter(({ index, address }) => {
+  outdated(entry: QueueEntry): StoredPartition[] {
+    return (this.stored.get(entry.queue_uid) ?? []).filter(({ index, address }) => {
       const placement = placementOf(entry, index);
       return placement.epoch > 0 && !isSameAddress(placement, address);
     });
@@ -124,13 +124,13 @@ export class Holdings {
   /** Returns the entry for the partitions of a queue that the catalog lacks. `queue` is the newest that they have. */
   adopt(directory: Directory, name: string, queue: QueueEntry, is_catalog_older: boolean): QueueEntry {
     const settings = settingsOf(queue);
-    const held = this.held.get(queue.queue_uid) ?? [];
+    const stored = this.stored.get(queue.queue_uid) ?? [];
     // A queue may have been deleted after it moved. Its restored copies are then the ones to keep.
     const newest = [...(this.#newest.get(queue.queue_uid)?.values() ?? [])];
     const moved = newest.filter((placement) => !this.#isClosed(queue, placement));
     const found = Array.from(
       { length: settings.partitions },
-      (_, at) => moved.find(({ index }) => index === at) ?? held.find(({ index }) => index === at)?.address,
+      (_, at) => moved.find(({ index }) => index === at) ?? stored.find(({ index }) => index === at)?.address,
     );
     const has_target = this.#hasTarget(directory, name, settings.dead_letter_queue, is_catalog_older);
     const partitions = this.#fill(queue, found);
@@ -153,7 +153,7 @@ export class Holdings {
     if (target === '' || leadsTo(directory, target, name)) return false;
     if (directory.find(target) !== undefined) return true;
     // The catalog may lack the target too, and list it after this queue.
-    return is_catalog_older && [...this.held.values()].some(([first]) => first?.queue.name === target);
+    return is_catalog_older && [...this.stored.values()].some(([first]) => first?.queue.name === target);
   }
 
   #isClosed({ queue_uid }: QueueEntry, { store_id, queue_id }: PartitionAddress): boolean {

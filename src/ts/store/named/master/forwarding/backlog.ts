@@ -16,7 +16,7 @@ export interface Backlog {
   readonly id: string;
   /** The partition that holds the messages. */
   readonly from: CommandTarget;
-  /** The queue against whose share of the forwarder's memory the batches count. */
+  /** The queue against whose quota of the forwarder's memory the batches count. */
   readonly queue: string;
   /** The `partitionKey` of the target, if all messages have the same one. */
   readonly target?: string;

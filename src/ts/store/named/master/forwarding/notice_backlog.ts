@@ -20,15 +20,15 @@ const NOTICES: BacklogKind = {
 };
 
 /** The notices for one partition. They are discarded if its queue has been deleted. */
-export function noticeBacklog(tools: BacklogTools, holder: Partition, to: ChildSender): Backlog {
+export function noticeBacklog(tools: BacklogTools, source_partition: Partition, to: ChildSender): Backlog {
   const { queue_uid, partition: index } = to;
   // Notices have their own task, because they must not wait behind the sends that a full queue refuses.
-  const [from, target] = [targetOf(holder), `notices ${partitionKey(queue_uid, index)}`];
+  const [from, target] = [targetOf(source_partition), `notices ${partitionKey(queue_uid, index)}`];
   const absence = new Absence();
   let has_failed = false;
   return {
     kind: NOTICES,
-    id: `${from.queue_uid}/${holder.index} ${target}`,
+    id: `${from.queue_uid}/${source_partition.index} ${target}`,
     from,
     queue: to.queue,
     target,

@@ -26,15 +26,18 @@ interface ReturnSend {
 }
 
 /** The messages of a partition that are being returned. One whose queue or group no longer exists stays here. */
-export function returnBacklog({ context, reader, findQueue }: BacklogTools, holder: Partition): Backlog {
-  const [from, source] = [targetOf(holder), `return/${holder.queue.queue_uid}/${holder.index}`];
+export function returnBacklog({ context, reader, findQueue }: BacklogTools, source_partition: Partition): Backlog {
+  const [from, source] = [
+    targetOf(source_partition),
+    `return/${source_partition.queue.queue_uid}/${source_partition.index}`,
+  ];
   const batch_size_max = context.limits.returned_messages_max;
   return {
     kind: { first_batch_size: batch_size_max, batch_size_max, ...RETURNS },
     id: source,
     from,
     // The targets are known only once a batch has been read.
-    queue: holder.queue.name,
+    queue: source_partition.queue.name,
     refsIn: ({ returning }) => returning,
     async read({ queue_id, control }, refs) {
       const queues = new Map<string, QueueEntry | undefined>();

@@ -16,10 +16,10 @@ const WAITING_SENDS: BacklogKind = {
 };
 
 /** The sends that wait for a target partition. They never go to a later queue of the same name. */
-export function waitingSendBacklog(tools: BacklogTools, holder: Partition, to: ForwardingTarget): Backlog {
+export function waitingSendBacklog(tools: BacklogTools, source_partition: Partition, to: ForwardingTarget): Backlog {
   // No lease group has the id 0, so this differs from the name under which a group forwards its dead letters.
-  const waiting_source = `${holder.queue.queue_uid}/${holder.index}/0`;
-  const [from, target] = [targetOf(holder), partitionKey(to.queue_uid, to.partition)];
+  const waiting_source = `${source_partition.queue.queue_uid}/${source_partition.index}/0`;
+  const [from, target] = [targetOf(source_partition), partitionKey(to.queue_uid, to.partition)];
   return {
     kind: WAITING_SENDS,
     id: `${waiting_source} ${target}`,

@@ -89,8 +89,8 @@ export function catalogMethods(
         const existing = directory.find(name);
         if (existing !== undefined) checkPlacement(existing, stores);
         const { list } = machine.features(CATALOG_GROUP).store_list;
-        const shares = existing === undefined ? storesForQueue(list, view().stores, stores) : [];
-        return checkLevel(check(directory.catalog, existing, changes.createQueue(directory, shares, queue)));
+        const weights = existing === undefined ? storesForQueue(list, view().stores, stores) : [];
+        return checkLevel(check(directory.catalog, existing, changes.createQueue(directory, weights, queue)));
       };
       const step = { stamp: change, name: `CreateQueue ${name}` };
       return reply(await rooms.checking((check) => master.change(name, (directory) => decide(directory, check), step)));

@@ -115,7 +115,7 @@ export class Sending {
     const feature = newestFeatureOf(messages);
     if (feature !== undefined) context.checkFeature(paxos_group, feature);
     const is_awaited = waiting_source !== '' && (request.is_awaited || endsMutualWait(partition, request));
-    const states_age = producer_id !== 0n && context.hasFeature(paxos_group, 'producer_shares');
+    const states_age = producer_id !== 0n && context.hasFeature(paxos_group, 'producer_quotas');
     const command = {
       messages: prepared,
       producer_id,
@@ -231,7 +231,7 @@ function proposeNow(
     throw new RefusalError(refusal(RetCode.PROPOSE_FAST_REJECT));
   }
   // A repeated send must learn that its messages are stored, also if the queue has become full since.
-  const held_bytes =
+  const reserved_bytes =
     originals.includes(undefined) && !onlyReplaces(partition, command, originals, wall_ms)
       ? context.memory.beginSend(partition, command)
       : 0;
@@ -239,7 +239,7 @@ function proposeNow(
   const stored = context.apply(targetOf(partition), 'send', command);
   const end = (): void => {
     gate.end(paxos_group, proposal);
-    context.memory.endSend(partition, held_bytes);
+    context.memory.endSend(partition, reserved_bytes);
   };
   stored.then(end, end);
   onProposed?.();

@@ -61,7 +61,7 @@ export class MoveDriver {
   readonly #master: CatalogMaster;
   readonly #tasks: BackgroundTasks;
   readonly #progress = new Map<number, Progress>();
-  #held_until_ms = 0;
+  #paused_until_ms = 0;
   #has_sweep_timer = false;
 
   constructor(context: QueueContext, connection: QueueConnection, master: CatalogMaster) {
@@ -95,8 +95,8 @@ export class MoveDriver {
   }
 
   /** Starts no freeze for a while. */
-  hold(duration_ms: number): void {
-    this.#held_until_ms = Math.max(this.#held_until_ms, this.#now() + duration_ms);
+  pauseSwitches(duration_ms: number): void {
+    this.#paused_until_ms = Math.max(this.#paused_until_ms, this.#now() + duration_ms);
   }
 
   /** Starts the moves whose turn it is. */
@@ -188,7 +188,7 @@ export class MoveDriver {
     const target = progress.is_frozen ? null : await this.#call(move, to);
     if (target !== null) checkTimes(move, source, target);
     if (target?.state === 'absent') await checkRoom(this.#connection, to, [source.size]);
-    const request = { move, may_freeze: this.#now() >= Math.max(this.#held_until_ms, progress.thawed_until_ms) };
+    const request = { move, may_freeze: this.#now() >= Math.max(this.#paused_until_ms, progress.thawed_until_ms) };
     const { state, copied_bytes } = await this.#connection.callAddress('CopyPartition', from, request, STEP_OPTIONS);
     if (progress.is_frozen || copied_bytes !== progress.copied_bytes) progress.advanced_ms = this.#now();
     progress.copied_bytes = copied_bytes;

@@ -1,4 +1,4 @@
-/** Chooses the fewest moves that give each store its share of some partitions. */
+/** Chooses the fewest moves that give each store its quota of some partitions. */
 
 import type { Move, QueueEntry, StartMovesRequest } from '../../../../protocol/messages.js';
 import { checkArgument, QueueError } from '../../../../protocol/queues/errors.js';
@@ -6,7 +6,7 @@ import { EntryState } from '../../../../protocol/queues/methods.js';
 import type { Catalog } from '../../replicated/catalog/state.js';
 import { requireQueue } from '../background/catalog_master.js';
 import type { Directory } from '../catalog/directory.js';
-import type { StoreShare } from '../catalog/placement.js';
+import type { StoreWeight } from '../catalog/placement.js';
 
 /** A partition, and the store that it is in or is moving to. */
 interface Located {
@@ -29,7 +29,7 @@ export interface PlannedMove {
  */
 export function planMoves(
   directory: Directory,
-  stores: readonly StoreShare[],
+  stores: readonly StoreWeight[],
   request: StartMovesRequest,
   assumed?: QueueEntry,
 ): PlannedMove[] {
@@ -46,15 +46,15 @@ export function planMoves(
     const equal = Array.from(new Set(request.stores), (store_id) => ({ store_id, scale: 1 }));
     return balance(locate(catalog, [entry]), equal, () => true);
   }
-  const shares = stores.filter(({ store_id, scale }) => scale > 0 && store_id !== drained_store);
-  checkArgument(shares.length > 0, 'no store with a weight above 0 can take partitions: raise a weight');
+  const weights = stores.filter(({ store_id, scale }) => scale > 0 && store_id !== drained_store);
+  checkArgument(weights.length > 0, 'no store with a weight above 0 can take partitions: raise a weight');
   const entries = catalog
     .entries()
     .filter(({ pub_id, state }) => pub_id === 0 && (state === EntryState.READY || state === EntryState.UPDATING));
   // A store with the weight 0 has the queues that named it, and only a drain takes them away.
-  const involved = new Set([drained_store, ...shares.map(({ store_id }) => store_id)]);
+  const involved = new Set([drained_store, ...weights.map(({ store_id }) => store_id)]);
   const partitions = locate(catalog, entries).filter(({ store_id }) => involved.has(store_id));
-  return balance(partitions, shares, (store_id) => drained_store === 0 || store_id === drained_store);
+  return balance(partitions, weights, (store_id) => drained_store === 0 || store_id === drained_store);
 }
 
 /** Whether a request concerns an unfinished move. A rebalancing concerns all of them. */
@@ -83,10 +83,10 @@ function locate({ moves }: Catalog, entries: readonly QueueEntry[]): Located[] {
 
 function balance(
   partitions: readonly Located[],
-  shares: readonly StoreShare[],
+  weights: readonly StoreWeight[],
   mayLeave: (store_id: number) => boolean,
 ): PlannedMove[] {
-  const surplus = surplusOf(partitions, shares);
+  const surplus = surplusOf(partitions, weights);
   const of = (store_id: number): number => surplus.get(store_id) ?? 0;
   // Taking the last partitions of all queues first spreads each queue over the stores.
   const rank = ({ move, entry, index }: Located): number =>
@@ -98,25 +98,25 @@ function balance(
       const problem = `partition ${index} of queue "${entry.name}" is still part of move ${move.id}`;
       throw new QueueError('queue_in_use', `${problem}: wait for that move, or cancel it`);
     }
-    const to_store = shares.reduce((one, other) => (of(other.store_id) < of(one.store_id) ? other : one)).store_id;
+    const to_store = weights.reduce((one, other) => (of(other.store_id) < of(one.store_id) ? other : one)).store_id;
     surplus.set(store_id, of(store_id) - 1).set(to_store, of(to_store) + 1);
     planned.push({ entry, index, to_store });
   }
   return planned.reverse();
 }
 
-/** By store: how many partitions it has beyond its share. A share is rounded up where that saves a move. */
-function surplusOf(partitions: readonly Located[], shares: readonly StoreShare[]): Map<number, number> {
+/** By store: how many partitions it has beyond its quota. A quota is rounded up where that saves a move. */
+function surplusOf(partitions: readonly Located[], weights: readonly StoreWeight[]): Map<number, number> {
   const surplus = new Map<number, number>();
   for (const { store_id } of partitions) surplus.set(store_id, (surplus.get(store_id) ?? 0) + 1);
-  const total = shares.reduce((sum, { scale }) => sum + scale, 0);
-  const quotas = shares.map(({ store_id, scale }) => {
+  const total = weights.reduce((sum, { scale }) => sum + scale, 0);
+  const quotas = weights.map(({ store_id, scale }) => {
     const [whole, fraction] = [Math.floor((partitions.length * scale) / total), (partitions.length * scale) % total];
     const extra = (surplus.get(store_id) ?? 0) - whole;
-    return { store_id, whole, extra, claim: fraction > 0 && extra > 0 ? total + fraction : fraction };
+    return { store_id, whole, extra, priority: fraction > 0 && extra > 0 ? total + fraction : fraction };
   });
   const spare = quotas.reduce((left, { whole }) => left - whole, partitions.length);
-  quotas.sort((one, other) => other.claim - one.claim);
+  quotas.sort((one, other) => other.priority - one.priority);
   for (const [at, { store_id, extra }] of quotas.entries()) surplus.set(store_id, extra - Number(at < spare));
   return surplus;
 }

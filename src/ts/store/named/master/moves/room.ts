@@ -3,7 +3,7 @@
 import type { PartitionSize, QueueEntry } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import type { QueueContext } from '../../context.js';
-import { HISTORY_SHARE } from '../../memory/memory_budget.js';
+import { HISTORY_FRACTION } from '../../memory/memory_budget.js';
 import { usageOf } from '../../memory/usage.js';
 import { Partition } from '../../replicated/leases/partition.js';
 
@@ -38,7 +38,7 @@ export async function roomOf(context: QueueContext, paxos_group: number): Promis
   const has_room_for_map = context.hasFeature(paxos_group, 'large_states');
   return {
     disk_bytes: hasSpace(paxos_group) ? free_bytes : 0,
-    memory_bytes: limits.state_bytes_max * (1 - HISTORY_SHARE) - fixed_bytes - live_bytes,
+    memory_bytes: limits.state_bytes_max * (1 - HISTORY_FRACTION) - fixed_bytes - live_bytes,
     heap_bytes: limits.heap_bytes_max - fixed_bytes - heap_bytes,
     state_bytes: has_room_for_map ? Math.floor(CHECKPOINT_FACTOR * state_bytes) : state_bytes,
   };

@@ -43,7 +43,7 @@ import type { Handlers } from '../../service.js';
 import { type CatalogMaster, requireQueue } from '../background/catalog_master.js';
 import type { Reconciler } from '../background/reconciler.js';
 import type { Directory } from '../catalog/directory.js';
-import type { StoreShare } from '../catalog/placement.js';
+import type { StoreWeight } from '../catalog/placement.js';
 import { admit } from '../change_admission.js';
 import { cancelMany, cancelOne } from './cancel.js';
 import { type CopyAddress, callCopy, checkCopy, checkRoom, isRemovedStore, moveStep, STEP_OPTIONS } from './copies.js';
@@ -55,7 +55,7 @@ import { Upload } from './upload.js';
 
 /** The most unfinished moves of a cluster. */
 export const MOVES_MAX = 1_000;
-const HOLD_MS_MAX = 60_000;
+const SWITCH_PAUSE_MS_MAX = 60_000;
 /** The most partitions that are measured at once. */
 const MEASURES_MAX = 32;
 
@@ -85,9 +85,9 @@ export class MoveService {
     CancelMove: (_target, request) => this.#cancel(request, cancelOne).then(() => ({})),
     CancelMoves: (_target, request) => this.#cancel(request, cancelMany),
     ListMoves: (_target, { hold_ms }) => {
-      checkInteger('hold_ms', hold_ms, 0, HOLD_MS_MAX);
+      checkInteger('hold_ms', hold_ms, 0, SWITCH_PAUSE_MS_MAX);
       const { switch_count } = this.#master.directory().catalog.moves;
-      this.driver.hold(hold_ms);
+      this.driver.pauseSwitches(hold_ms);
       return { moves: this.driver.reports(), switch_count };
     },
     ConfirmStores: () => this.#reconciler.confirm().then(() => ({})),
@@ -387,7 +387,7 @@ export class MoveService {
     throw new QueueError('unavailable', 'the catalog was restored, and has not heard from every store yet');
   }
 
-  #stores(): readonly StoreShare[] {
+  #stores(): readonly StoreWeight[] {
     const { machine, view } = this.#context.options;
     const { version, stores } = machine.features(CATALOG_GROUP).store_list.list;
     if (version === 0) return view().stores;

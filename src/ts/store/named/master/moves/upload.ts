@@ -119,7 +119,7 @@ export class Upload {
       }
       if (bytes > FROZEN_COMMANDS_MAX * this.#command_bytes && rounds < CATCH_UP_ROUNDS_MAX) continue;
       await this.#checkTargetLevel();
-      await this.#checkTargetHold();
+      await this.#checkTargetRestoreHold();
       if (this.#may_freeze) await this.#context.apply(this.#source, 'move', { step: 'freeze', epoch: move.epoch });
       else yield this.#pause(TURN_MS);
     }
@@ -192,7 +192,7 @@ export class Upload {
   }
 
   /** Rejects with `unavailable` while the partition would escape its restore hold, so the move waits for the resume. */
-  async #checkTargetHold(): Promise<void> {
+  async #checkTargetRestoreHold(): Promise<void> {
     if (!this.#context.hasRestoreHold(this.#paxos_group)) return;
     const { store_id, is_held } = await readRestore(this.#connection, this.move.to_store, STEP_OPTIONS);
     if (is_held) return;

@@ -24,7 +24,7 @@ import type { Handlers } from '../../service.js';
 import { type CatalogMaster, queueNotFound, requireQueue } from '../background/catalog_master.js';
 import { findGroup } from '../catalog/changes.js';
 import type { Directory } from '../catalog/directory.js';
-import { PushClaims } from './assignments.js';
+import { PushAssignments } from './assignments.js';
 import { changeDigestOf, setPush } from './settings_change.js';
 
 /** The most ports that a gateway may report. */
@@ -41,11 +41,11 @@ export class PushMethods {
     SetPush: (_target, request) => this.#set(request),
     GetPush: (_target, { queue, group }) =>
       this.#describe(requireQueue(this.#master.directory(), queue, 0), group?.name ?? ''),
-    ClaimPushes: (_target, request, caller) => this.#claim(request, caller.address ?? ''),
+    ClaimPushes: (_target, request, caller) => this.#renew(request, caller.address ?? ''),
   };
   readonly #context: QueueContext;
   readonly #master: CatalogMaster;
-  readonly #claims = new PushClaims();
+  readonly #assignments = new PushAssignments();
   /** The groups that push, by group key. A draft has its own list, because its versions may never be committed. */
   readonly #listed = new WeakMap<Catalog, { readonly version: number; readonly groups: PushGroups }>();
 
@@ -56,7 +56,7 @@ export class PushMethods {
 
   /** The groups that are not paused, and whose gateways have last reported that their receivers are down. */
   downReceivers(): DownReceiver[] {
-    const reports = this.#claims.downReports(this.#context.options.environment.monotonic_ms());
+    const reports = this.#assignments.downReports(this.#context.options.environment.monotonic_ms());
     if (reports.size === 0) return [];
     return [...this.#pushGroups(this.#master.directory())].flatMap(([key, { queue, group }]) =>
       !group.paused && reports.get(key)?.revision === group.push?.revision
@@ -80,7 +80,7 @@ export class PushMethods {
     const { after } = await this.#master.change(queue, decide, { stamp: change, name: `SetPush ${queue} ${group}` });
     if (after === undefined) throw queueNotFound(queue);
     const { group_id, push: stored } = findGroup(after, group, 0);
-    if (is_new) this.#claims.noteNewGroup(groupKey(after.queue_uid, group_id), environment.monotonic_ms());
+    if (is_new) this.#assignments.noteNewGroup(groupKey(after.queue_uid, group_id), environment.monotonic_ms());
     // Every attempt of the change gets the secret, because the reply to an earlier one may have been lost.
     const is_generated = change !== undefined && stored?.credentials?.generated_by === changeDigestOf(request);
     return { ...this.#describe(after, group), secret: is_generated ? stored?.credentials?.secret : undefined };
@@ -98,25 +98,30 @@ export class PushMethods {
   #describe(queue: QueueEntry, name: string): Init<PushResponse> {
     const group = findGroup(withoutCredentials(queue), name, 0);
     const now_ms = this.#context.options.environment.monotonic_ms();
-    const report = this.#claims.reportOn(groupKey(queue.queue_uid, group.group_id), now_ms);
+    const report = this.#assignments.reportOn(groupKey(queue.queue_uid, group.group_id), now_ms);
     return { group, report: report?.revision === group.push?.revision ? report : undefined };
   }
 
-  #claim(request: ClaimPushesRequest, address: string): Init<ClaimPushesResponse> {
+  #renew(request: ClaimPushesRequest, address: string): Init<ClaimPushesResponse> {
     checkArgument(request.gateway !== '', 'the request needs the id of a gateway');
     checkKey('gateway', request.gateway);
     checkInteger('the number of ports', request.ports.length, 0, PORTS_MAX);
     checkInteger('the number of reports', request.reports.length, 0, PUSH_GROUPS_MAX);
     const groups = this.#pushGroups(this.#master.directory());
-    const held = this.#claims.claim(request, address, groups.keys(), this.#context.options.environment.monotonic_ms());
+    const assigned = this.#assignments.renew(
+      request,
+      address,
+      groups.keys(),
+      this.#context.options.environment.monotonic_ms(),
+    );
     const assignments = [...groups].flatMap(([key, { queue, group }]) => {
-      if (!held.has(key)) return [];
+      if (!assigned.has(key)) return [];
       const { max_attempts, backoff_min_ms, backoff_max_ms } = settingsOf(queue, group);
-      const push = held.get(key)?.revision === group.push?.revision ? undefined : group.push;
+      const push = assigned.get(key)?.revision === group.push?.revision ? undefined : group.push;
       const names = { queue_uid: queue.queue_uid, group_id: group.group_id, queue: queue.name, group: group.name };
       return { ...names, push, max_attempts, backoff_min_ms, backoff_max_ms };
     });
-    return { assignments, gateways: this.#claims.endpoints(), is_used: groups.size > 0 };
+    return { assignments, gateways: this.#assignments.endpoints(), is_used: groups.size > 0 };
   }
 
   #pushGroups({ catalog }: Directory): PushGroups {

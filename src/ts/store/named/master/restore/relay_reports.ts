@@ -80,8 +80,8 @@ export class RelayReports {
   }
 
   async #add(entry: Omit<RelayEntry, 'report'>): Promise<void> {
-    const is_held = this.#context.hasRestoreHold(CATALOG_GROUP);
-    if (!is_held || this.#table.size < RELAYS_MAX) await this.#propose({ put: entry });
+    const has_restore_hold = this.#context.hasRestoreHold(CATALOG_GROUP);
+    if (!has_restore_hold || this.#table.size < RELAYS_MAX) await this.#propose({ put: entry });
     if (!this.#table.has(entry.id))
       throw new QueueError('no_room', `the held cluster already waits for ${RELAYS_MAX} relays: forget some`);
   }

@@ -12,7 +12,7 @@ import { messageNotFound, type Report, type Reporter, tagOf } from './reports.js
  */
 const LINGER_MS = 5_000;
 /** The waits may use this multiple of the limit on watches, which leaves room for the store's other requests. */
-const WAITS_SHARE = 1.5;
+const WAITS_FACTOR = 1.5;
 /** How often the statuses that callers follow are compared with their tags. A faster change may go unseen. */
 const COMPARE_MS = 250;
 /** Without a command or a report, time alone can change what a message waits for. Every so many rounds look for that. */
@@ -100,7 +100,7 @@ export class OutcomeWaits {
       this.#linger(target, group, id);
       return reports;
     }
-    const ending = await this.#hold(target, group, id, { wait_ms, caller, known_tag });
+    const ending = await this.#park(target, group, id, { wait_ms, caller, known_tag });
     if (ending instanceof QueueError) throw ending;
     return ending ?? this.#reporter.reportAll(this.#context.partition(target), id);
   }
@@ -193,10 +193,10 @@ export class OutcomeWaits {
   }
 
   /** Resolves to null if the time is up, the tag has changed or the caller has left. */
-  #hold(target: QueueTarget, group: LaneGroup, id: number, wait: Wait): Promise<Ending | null> {
+  #park(target: QueueTarget, group: LaneGroup, id: number, wait: Wait): Promise<Ending | null> {
     const { wait_ms, caller, known_tag } = wait;
     const { environment, wait_limits } = this.#context.options;
-    const waits_max = WAITS_SHARE * wait_limits.waits_max;
+    const waits_max = WAITS_FACTOR * wait_limits.waits_max;
     if (this.#is_closed) throw new QueueError('unavailable', 'this replica is stopping');
     if (this.#count >= waits_max)
       throw new QueueError('overloaded', `${waits_max} callers already wait on this replica: try again later`);

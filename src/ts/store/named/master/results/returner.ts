@@ -44,9 +44,9 @@ export async function returnMessages(
   const { own_ids, progress, change } = request;
   const search =
     own_ids.length > 0 ? selectOwn(context, target, own_ids) : searchOrigins(context, reader, target, request);
-  const holder = context.partition(target);
+  const source_partition = context.partition(target);
   const response = await takeStep(context, target, { name: 'return', progress, change, search });
-  await forwarder.returnAll(holder).catch((error: unknown) => {
+  await forwarder.returnAll(source_partition).catch((error: unknown) => {
     throw error instanceof QueueError ? new QueueError('unavailable', error.message, true) : error;
   });
   return response;

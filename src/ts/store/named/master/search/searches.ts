@@ -103,12 +103,13 @@ export class Searches {
     const budget = this.#budget;
     await budget.pause();
     const [partition, group] = this.#find(target);
-    // A client asks all partitions for finished messages at once. A few may have most, so each gets more than its share.
+    // A client asks all partitions for finished messages at once. A few may have most, so each gets more than an equal
+    // part.
     const partitions = state === 'settled' ? partition.settings.partitions : 1;
-    const share = (request.through_ms === 0 ? 1 : 2) / Math.sqrt(partitions);
+    const factor = (request.through_ms === 0 ? 1 : 2) / Math.sqrt(partitions);
     const isLate = (): boolean => options.environment.monotonic_ms() >= until_ms;
     const places_max = Math.min(
-      share * limits.searched_messages_max,
+      factor * limits.searched_messages_max,
       isLate() ? LATE_PLACES_MAX : Number.POSITIVE_INFINITY,
     );
     const candidates = new Candidates(partition, group, state, request, places_max);
@@ -120,7 +121,7 @@ export class Searches {
     let bytes = 0;
     const scannedBytes = (): number => read_bytes + matcher.decompressed_bytes;
     const isOver = (): boolean =>
-      found.length === request.limit || scannedBytes() >= share * limits.searched_bytes_max || isLate();
+      found.length === request.limit || scannedBytes() >= factor * limits.searched_bytes_max || isLate();
     const pageOf = (count: number): Page => {
       const end = count < refs.length ? candidates.progressAt(count - 1) : candidates.end;
       return { found, bytes, scanned_bytes: scannedBytes(), end, has_more: count < refs.length || candidates.has_more };

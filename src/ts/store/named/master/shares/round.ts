@@ -22,7 +22,7 @@ export interface WaitingSend {
 /**
  * Runs one round of balancing for a limit, and resolves to what the partitions reported before it. Any master may run
  * one at any time. The round first lowers the shares that are too large, which also makes every partition refuse the
- * steps of earlier rounds. Only then does it hand out what no partition holds, so the total never exceeds the limit.
+ * steps of earlier rounds. Only then does it hand out what no partition occupies, so the total never exceeds the limit.
  *
  * It resolves to no reports if a partition does not answer. The shares stay valid wherever a round stops.
  */
@@ -78,8 +78,10 @@ function needsOf(statuses: readonly ShareStatus[], sends: readonly WaitingSend[]
   return needs;
 }
 
-/** Raises shares towards the plan. A partition that still uses more than its share holds that much of the limit. */
+/** Raises shares towards the plan. A partition that still uses more than its share occupies that much of the limit. */
 function raisedShares(statuses: readonly ShareStatus[], planned: readonly number[], limit: number): number[] {
-  const held = statuses.map(({ share, used }) => Math.max(share, used));
-  return raiseEvenly(held, planned, limit - sum(held)).map((share, index) => Math.min(share, planned[index] ?? 0));
+  const occupied = statuses.map(({ share, used }) => Math.max(share, used));
+  return raiseEvenly(occupied, planned, limit - sum(occupied)).map((share, index) =>
+    Math.min(share, planned[index] ?? 0),
+  );
 }

@@ -110,7 +110,7 @@ export class ChildChecker {
     }));
   }
 
-  /** Checks the partitions of one queue, one after another. A store that fails does not hold up the others. */
+  /** Checks the partitions of one queue, one after another. A store that fails does not delay the others. */
   async #checkQueue(partition: Partition, spawned: Spawned, { queue: name, queue_uid }: ChildTarget): Promise<void> {
     const queue = await this.#tools.findUnlessDeleted(name, queue_uid);
     const failures = new Map<number | undefined, unknown>();
@@ -179,9 +179,14 @@ export class ChildChecker {
   }
 
   /** Corrects which children a status shows as dead, for example after a late copy of a report. */
-  async #correctDead(holder: Partition, to: ChildTarget, numbers: number[], dead: ReadonlySet<number>): Promise<void> {
-    const workflows = holder.control?.workflows;
-    if (!workflows || !this.#context.hasFeature(this.#context.paxosGroupOf(holder), 'dead_children')) return;
+  async #correctDead(
+    source_partition: Partition,
+    to: ChildTarget,
+    numbers: number[],
+    dead: ReadonlySet<number>,
+  ): Promise<void> {
+    const workflows = source_partition.control?.workflows;
+    if (!workflows || !this.#context.hasFeature(this.#context.paxosGroupOf(source_partition), 'dead_children')) return;
     const { queue_uid, partition } = to;
     const wrong = numbers
       .filter((number) => to.unfinished.has(number))
@@ -189,12 +194,12 @@ export class ChildChecker {
       .map((number) => ({ number, state: dead.has(number) ? ChildState.dead : ChildState.redriven }));
     for (let at = 0; at < wrong.length; at += BATCH_MESSAGES_MAX) {
       const children = wrong.slice(at, at + BATCH_MESSAGES_MAX);
-      await this.#context.apply(targetOf(holder), 'children_ended', { queue_uid, partition, children });
+      await this.#context.apply(targetOf(source_partition), 'children_ended', { queue_uid, partition, children });
     }
   }
 
   async #countAsLost(
-    holder: Partition,
+    source_partition: Partition,
     { queue, queue_uid, partition }: ChildTarget,
     numbers: number[],
   ): Promise<void> {
@@ -202,11 +207,18 @@ export class ChildChecker {
     for (let at = 0; at < numbers.length; at += BATCH_MESSAGES_MAX) {
       const batch = numbers.slice(at, at + BATCH_MESSAGES_MAX);
       // The sends for a deleted queue would wait for ever.
-      const waiting = batch.filter((number) => holder.waiting_sends.to({ queue_uid, partition })?.refs.has(number));
-      if (waiting.length > 0) await this.#context.apply(targetOf(holder), 'drop_sends', { queue, numbers: waiting });
+      const waiting = batch.filter((number) =>
+        source_partition.waiting_sends.to({ queue_uid, partition })?.refs.has(number),
+      );
+      if (waiting.length > 0)
+        await this.#context.apply(targetOf(source_partition), 'drop_sends', { queue, numbers: waiting });
       const children = batch.map((number) => ({ number, failed: true, record }));
-      const count = await this.#context.apply(targetOf(holder), 'children_ended', { queue_uid, partition, children });
-      const fields = { queue: holder.queue.name, target: queue, children: count };
+      const count = await this.#context.apply(targetOf(source_partition), 'children_ended', {
+        queue_uid,
+        partition,
+        children,
+      });
+      const fields = { queue: source_partition.queue.name, target: queue, children: count };
       if (count > 0) this.#context.options.logger.warn(fields, 'children of workflows are lost');
     }
   }

@@ -8,10 +8,10 @@ import type { SignalReads } from '../../replicated/workflows/signal_reads.js';
 import { hasReadsSince, stateOfSignal } from '../../replicated/workflows/watched_signals.js';
 
 /** The waits may use this part of the limit on watches, which leaves room beside the waits for outcomes. */
-const WAITS_SHARE = 0.25;
+const WAITS_FRACTION = 0.25;
 
-/** The held calls of one partition. */
-interface HeldCalls {
+/** The parked calls of one partition. */
+interface ParkedCalls {
   readonly target: QueueTarget;
   /** By message id: the functions that wake them. */
   readonly messages: Map<number, Set<() => void>>;
@@ -20,7 +20,7 @@ interface HeldCalls {
 /** Every answer comes from the replicated state, so a caller can continue at another master. */
 export class SignalWaits {
   readonly #context: QueueContext;
-  readonly #partitions = new Map<SignalReads, HeldCalls>();
+  readonly #partitions = new Map<SignalReads, ParkedCalls>();
   #count = 0;
   #is_closed = false;
 
@@ -41,7 +41,7 @@ export class SignalWaits {
     let { reads } = ticket;
     if (state === 'pending' && signal_reads !== undefined) {
       const { count } = signal_reads;
-      const count_at_wake = wait_ms === 0 ? count : await this.#hold(target, signal_reads, ticket.id, wait_ms, caller);
+      const count_at_wake = wait_ms === 0 ? count : await this.#park(target, signal_reads, ticket.id, wait_ms, caller);
       // Among the forgotten reads may be that of another group.
       if (partition.groups.size === 1 || hasReadsSince(count, ticket)) reads = count_at_wake;
       state = stateOfSignal(context.partition(target), { ...ticket, reads });
@@ -73,10 +73,10 @@ export class SignalWaits {
   }
 
   /** Resolves to the count of reads at the end of the wait. None of those during the wait belongs to this message. */
-  #hold(target: QueueTarget, reads: SignalReads, id: number, wait_ms: number, caller: RpcCaller): Promise<number> {
+  #park(target: QueueTarget, reads: SignalReads, id: number, wait_ms: number, caller: RpcCaller): Promise<number> {
     const { environment, wait_limits } = this.#context.options;
     if (this.#is_closed) throw new QueueError('unavailable', 'this replica is stopping');
-    if (this.#count >= WAITS_SHARE * wait_limits.waits_max)
+    if (this.#count >= WAITS_FRACTION * wait_limits.waits_max)
       throw new QueueError(
         'overloaded',
         `${this.#count} senders of signals already wait on this replica: try again later`,
@@ -101,13 +101,13 @@ export class SignalWaits {
     });
   }
 
-  #watch(target: QueueTarget, reads: SignalReads): HeldCalls {
-    const held: HeldCalls = { target, messages: new Map() };
+  #watch(target: QueueTarget, reads: SignalReads): ParkedCalls {
+    const parked: ParkedCalls = { target, messages: new Map() };
     const wakeAll = (id: number): void => {
-      for (const wake of held.messages.get(id) ?? []) wake();
+      for (const wake of parked.messages.get(id) ?? []) wake();
     };
-    this.#partitions.set(reads, held);
+    this.#partitions.set(reads, parked);
     reads.onChange = wakeAll;
-    return held;
+    return parked;
   }
 }
