@@ -295,9 +295,11 @@ export class ReplicaServer<Machine extends StateMachine> {
     await this.#listenAdmin();
     // The port opens at once too, so that no peer takes this replica for absent and bootstraps without it. Clients get
     // NO_MASTER (10105) until a master is known. If both steps fail, the log's error explains more.
-    const [opening, listening] = [this.#logs.open(), this.#listen()];
+    const opening = this.#logs.open();
+    const listening = this.#listen();
     await Promise.allSettled([opening, listening]);
-    const [opened, rpc] = [await opening, await listening];
+    const opened = await opening;
+    const rpc = await listening;
     const running = await this.#joinOrQuarantine(opened);
     await this.#logs.markInitialized();
     if (this.#failed !== null) throw new PhxError('LOG_POISONED', this.#failed);

@@ -115,7 +115,8 @@ async function imageOf(reader: BackupReader, entry: BackupGroup): Promise<GroupI
     bytes.set(part, at);
     at += part.length;
   }
-  const [state, retention] = [bytes.subarray(0, state_bytes), bytes.subarray(state_bytes)];
+  const state = bytes.subarray(0, state_bytes);
+  const retention = bytes.subarray(state_bytes);
   async function* values(): AsyncGenerator<Uint8Array> {
     for await (const frame of reader.values(entry)) yield* frame;
   }

@@ -118,7 +118,8 @@ export class Rebuilder {
     this.#renew(service, group);
     this.#missing.delete(group);
     const first_needed = Math.min(machine.firstNeeded(group), instance + 1);
-    const [state, retention] = [await machine.snapshot(group), machine.retention(group)];
+    const state = await machine.snapshot(group);
+    const retention = machine.retention(group);
     return { instance, chain, first_needed, first_retained: first_needed, own_through: instance, state, retention };
   }
 

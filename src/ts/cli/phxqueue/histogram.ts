@@ -42,7 +42,8 @@ export class Histogram {
 /** Returns one line with a bar for each bucket. A bucket with any sample gets a visible bar. */
 export function formatBars({ buckets }: LatencySummary): string[] {
   const counts = buckets.map(({ count }) => count);
-  const [most, total] = [Math.max(...counts), counts.reduce((sum, count) => sum + count, 0)];
+  const most = Math.max(...counts);
+  const total = counts.reduce((sum, count) => sum + count, 0);
   return buckets.map(({ up_to_ms, count }) => {
     const percent = `${((100 * count) / total).toFixed(1)} %`;
     const bar = '#'.repeat(Math.ceil((BAR_CHARACTERS_MAX * count) / most));

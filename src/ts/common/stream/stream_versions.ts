@@ -75,7 +75,8 @@ const VERSION_1: StreamVersion = {
   number: 1,
   encode: (parts) =>
     parts.map(({ id = 0, kind = 0, queue = '', payload, status = 0, retry_after_ms = 0, waited_ms = 0, ...rest }) => {
-      const [needs_confirmation, relayed] = [rest.confirm_id !== undefined, rest.leader !== undefined];
+      const needs_confirmation = rest.confirm_id !== undefined;
+      const relayed = rest.leader !== undefined;
       const json = payload instanceof Pieces ? Buffer.concat(payload.list) : (payload ?? '');
       return encodeFrame({ id, kind, queue, json, status, retry_after_ms, needs_confirmation, waited_ms, relayed });
     }),

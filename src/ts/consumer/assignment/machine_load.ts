@@ -52,7 +52,8 @@ export class MachineLoad {
     const allowed = all.filter((_, cpu) => isAllowed(cpu));
     // Some containers renumber the CPUs that they show, so that none matches the allowed numbers. Then use all CPUs.
     const usable = allowed.length > 0 ? allowed : all;
-    let [busy_ms, all_ms] = [0, 0];
+    let busy_ms = 0;
+    let all_ms = 0;
     for (const { times } of usable) {
       busy_ms += times.user + times.nice + times.sys + times.irq;
       all_ms += times.user + times.nice + times.sys + times.irq + times.idle;

@@ -229,7 +229,8 @@ export class GroupPusher {
   }
 
   #post(lease: PushLease, is_probe: boolean): void {
-    const [webhook, began_ms] = [this.#webhook, performance.now()];
+    const webhook = this.#webhook;
+    const began_ms = performance.now();
     this.#requests += 1;
     lease.request = webhook.post(lease.message, this.#context.client.now_ms(), (reply) => {
       lease.request = null;

@@ -85,7 +85,8 @@ export class PushLeases {
     this.#is_flushing = true;
     setImmediate(() => {
       clearTimeout(this.#ack_timer);
-      [this.#ack_timer, this.#is_flushing] = [undefined, false];
+      this.#ack_timer = undefined;
+      this.#is_flushing = false;
       const acks = this.#acks.splice(0);
       this.#settle(acks, (receipts) => this.#client.leases.ack(this.#queue, receipts, SETTLE_OPTIONS));
     });

@@ -106,7 +106,9 @@ function decodeIdentity(path: string, text: string): Identity {
   } catch (error) {
     throw new PhxError('CONFIG', `${path}: not valid JSON; ${IF_DAMAGED}`, { cause: error });
   }
-  const [cluster, replica, groups] = [json?.['cluster'], json?.['replica'], json?.['groups']];
+  const cluster = json?.['cluster'];
+  const replica = json?.['replica'];
+  const groups = json?.['groups'];
   if (typeof cluster === 'string' && typeof replica === 'number' && typeof groups === 'number') {
     return { cluster, replica, groups };
   }

@@ -155,7 +155,8 @@ export class Checkpointer {
     if (isSuspended(group)) return null;
     const { applied_through: instance, chain } = this.#deps.group(group);
     const first_needed = Math.min(stateMachine.firstNeeded(group), instance + 1);
-    const [state, retention] = [stateMachine.snapshot(group), stateMachine.retention(group)];
+    const state = stateMachine.snapshot(group);
+    const retention = stateMachine.retention(group);
     return { instance, chain, first_needed, state, retention, pin: store.pinLog(group, first_needed) };
   }
 

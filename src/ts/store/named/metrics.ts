@@ -214,11 +214,12 @@ function inThisStore(
   name: string,
   group_id: number,
 ): number | undefined {
+  const countIn = (counts: LocalPlacement['counts_at_arrival']) =>
+    counts.find((each) => each.group_id === group_id && each.name === name)?.count;
   let result = count;
   for (const { counts_at_arrival, counts_at_departure } of placements) {
-    const [brought, taken] = [counts_at_arrival, counts_at_departure].map(
-      (counts) => counts.find((each) => each.group_id === group_id && each.name === name)?.count,
-    );
+    const brought = countIn(counts_at_arrival);
+    const taken = countIn(counts_at_departure);
     if ((brought ?? taken) !== undefined) result = (result ?? 0) - (brought ?? 0) + (taken ?? 0);
   }
   return result;

@@ -82,7 +82,8 @@ export class QueueLimits {
 
 /** How much of their shares of `max_bytes` some partitions use together. */
 function maxBytesRatio(partitions: readonly Partition[]): number {
-  let [bytes, bytes_max] = [0, 0];
+  let bytes = 0;
+  let bytes_max = 0;
   for (const partition of partitions) {
     if (partition.settings.max_bytes === 0) return 0;
     bytes += partition.unconsumed_bytes;

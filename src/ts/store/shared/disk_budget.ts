@@ -130,13 +130,16 @@ export class DiskBudget {
   }
 
   #resize(groups: readonly GroupSizes[]): void {
-    let [total_bytes, largest_bytes, growth_bytes] = [0, 0, 0];
+    let total_bytes = 0;
+    let largest_bytes = 0;
+    let growth_bytes = 0;
     for (const [group, { state_bytes }] of groups.entries()) {
       total_bytes += state_bytes;
       largest_bytes = Math.max(largest_bytes, state_bytes);
       growth_bytes += Math.max(0, state_bytes - this.#lastCheckpointBytes(group));
     }
-    [this.#total_bytes, this.#largest_bytes] = [total_bytes, largest_bytes];
+    this.#total_bytes = total_bytes;
+    this.#largest_bytes = largest_bytes;
     // Space returns only in whole segments, so a checkpoint may free nothing. Another must still fit after it, and after
     // the other groups are drained. A checkpoint that is larger than its predecessor keeps the difference for good.
     this.#checkpoint_bytes = largest_bytes + total_bytes + growth_bytes;

@@ -187,7 +187,8 @@ export class GroupSequences {
     const forgotten_ms = other.#quotas?.forgottenMs(owner) ?? 0;
     if (forgotten_ms > 0) this.#quotas.noteForgotten(owner, forgotten_ms);
     for (const moved of other.#producers.values()) {
-      const [key, state] = [keyOf(queue_id, moved.producer), { ...moved, queue_id, owner }];
+      const key = keyOf(queue_id, moved.producer);
+      const state = { ...moved, queue_id, owner };
       // After a restore of the catalog, a deleted queue may have had this number.
       const stale = this.#producers.get(key);
       if (stale !== undefined) this.#quotas.remove(stale);
@@ -226,7 +227,9 @@ export class GroupSequences {
     if (producers === QUOTAS_MARK) return group.#decodeQuotas(reader);
     for (let i = 0; i < producers; i += 1) {
       const producer = Buffer.from(reader.bytes(8)).toString('hex');
-      const [queue_id, seen_ms, settled_below] = [reader.i32(), reader.u64(), reader.u64()];
+      const queue_id = reader.i32();
+      const seen_ms = reader.u64();
+      const settled_below = reader.u64();
       const open = new OpenSequences();
       for (let left = reader.u32(); left > 0; left -= 1) {
         open.add({ first: reader.u64(), items: 1, cursor: reader.u64() });

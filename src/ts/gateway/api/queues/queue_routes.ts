@@ -185,7 +185,8 @@ async function visiblePage(
   options?: CallOptions,
 ): Promise<{ queues: QueueEntry[]; next: string | null }> {
   const visible: QueueEntry[] = [];
-  let [position, count] = [after, limit];
+  let position = after;
+  let count = limit;
   do {
     const page_size = position === after ? Math.min(limit + 1, BATCH_MESSAGES_MAX) : BATCH_MESSAGES_MAX;
     const { queues, next } = await client.catalog.listQueues({ after: position, limit: page_size }, options);

@@ -83,7 +83,8 @@ export class QueueHealth {
       const problem = this.#problemOf(entry, stopped, failed_stores);
       if (problem !== undefined) unusable.push({ queue: entry.name, problem });
     }
-    const [unfinished, down_receivers] = [master.unfinishedChanges(), push.downReceivers()];
+    const unfinished = master.unfinishedChanges();
+    const down_receivers = push.downReceivers();
     return {
       unusable: unusable.slice(0, LISTED_MAX),
       unusable_count: unusable.length,

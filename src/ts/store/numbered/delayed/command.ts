@@ -82,7 +82,8 @@ function decodeDelay(view: Buffer): DelayCommand {
   for (let at = HEADER_BYTES; at < view.length; ) {
     const item_at = at + ITEM_HEADER_BYTES;
     const end = item_at + view.readUInt32LE(at + 16);
-    const [due_ms, sequence] = [Number(view.readBigUInt64LE(at)), Number(view.readBigUInt64LE(at + 8))];
+    const due_ms = Number(view.readBigUInt64LE(at));
+    const sequence = Number(view.readBigUInt64LE(at + 8));
     items.push({ due_ms, sequence, item: view.subarray(item_at, end) });
     at = end;
   }

@@ -207,7 +207,8 @@ class GetOperation {
     const { consumer_group_id } = this.#request;
     const queue = this.#queue();
     const { cursors, index } = queue;
-    const [{ prev }, { next }] = [cursors.of(consumer_group_id), this.#asked()];
+    const { prev } = cursors.of(consumer_group_id);
+    const { next } = this.#asked();
     const deliveries = await readFormerDeliveries(queue, { prev, next }, (start) =>
       this.#readOrNull(queue, start, index.countAfter(start.next) - index.countAfter(next)),
     );

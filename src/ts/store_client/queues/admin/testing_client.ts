@@ -144,7 +144,8 @@ export class TestingClient {
         do {
           const page = await this.#connection.callPartition('ListWaits', { queue, index, group_id }, { from }, options);
           waits.push(...page.waits);
-          [from, total] = [page.next, total + page.waits.length];
+          from = page.next;
+          total = total + page.waits.length;
           if (total > SKIPPED_WAITS_MAX)
             throw new QueueError('workflow_limit', `one call can skip at most ${SKIPPED_WAITS_MAX} waits`);
         } while (from !== 0);

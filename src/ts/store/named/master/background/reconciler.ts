@@ -102,7 +102,8 @@ export class Reconciler {
     const { logger, view } = this.#context.options;
     const catalog = () => this.#master.directory().catalog;
     const uids = (): number[] => Array.from(catalog().entries(), ({ queue_uid }) => queue_uid);
-    const [known, last_uid] = [new Set(uids()), catalog().last_queue_uid];
+    const known = new Set(uids());
+    const last_uid = catalog().last_queue_uid;
     const ids = stores.map(({ id }) => id);
     const { inventory, heard, failures } = await this.#survey(ids);
     const outages = failures.filter((failure) => !hasReason(failure, 'upgrade_required'));
@@ -183,20 +184,18 @@ export class Reconciler {
       const { name, queue_uid } = listed;
       let adopted: QueueEntry | undefined;
       await this.#master.changeMoves((directory) => {
-        const [entry, version] = [
-          directory.catalog.get(name),
-          directory.catalog.moves.restored_versions.get(queue_uid),
-        ];
+        const entry = directory.catalog.get(name);
+        const version = directory.catalog.moves.restored_versions.get(queue_uid);
         if (entry === undefined || version === undefined) return null;
-        const [queue, moves] = [inventory.catchUp(directory, entry, version), { compared_queue: queue_uid }];
+        const queue = inventory.catchUp(directory, entry, version);
+        const moves = { compared_queue: queue_uid };
         if (queue === entry) return { moves };
         adopted = queue;
         return { queue, moves };
       });
       if (adopted === undefined) continue;
-      const [groups, pushing] = [adopted.groups, adopted.groups.filter(({ push }) => push)].map((list) =>
-        list.map((group) => group.name),
-      );
+      const groups = adopted.groups.map((group) => group.name);
+      const pushing = adopted.groups.filter(({ push }) => push).map((group) => group.name);
       logger.warn(
         { queue: name, groups, pushing },
         'listing settings and groups that the catalog lacked after a restore',

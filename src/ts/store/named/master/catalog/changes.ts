@@ -137,7 +137,8 @@ export function resumeGroup(entry: QueueEntry, group: GroupEntry): QueueEntry {
 
 /** Replaces the filter of a group. Without any kinds, the group gets all messages. */
 export function setKinds({ catalog }: Directory, entry: QueueEntry, { name, kinds: given }: GroupEntry): QueueEntry {
-  const [group, kinds] = [findGroup(entry, name, 0), toStoredKinds(given)];
+  const group = findGroup(entry, name, 0);
+  const kinds = toStoredKinds(given);
   if (isDeepStrictEqual(kinds, group.kinds)) return entry;
   if (kinds.length > 0) {
     checkArgument(entry.pub_id === 0, 'the items of a pub have no kinds', 'kinds');

@@ -31,7 +31,8 @@ const DEAD_LETTERS: BacklogKind = {
 /** The dead letters of a group. They go to whichever queue has the name of the `dead_letter_queue`. */
 export function deadLetterBacklog(tools: BacklogTools, source_partition: Partition, group_id: number): Backlog {
   const { context, reader } = tools;
-  const [from, name] = [targetOf(source_partition, group_id), source_partition.settings.dead_letter_queue];
+  const from = targetOf(source_partition, group_id);
+  const name = source_partition.settings.dead_letter_queue;
   // Under this name, a `dead_letter_queue` remembers how far the group has forwarded.
   const source = `${source_partition.queue.queue_uid}/${source_partition.index}/${group_id}`;
   const removeThrough = async (position: number): Promise<void> => {

@@ -23,7 +23,8 @@ const NOTICES: BacklogKind = {
 export function noticeBacklog(tools: BacklogTools, source_partition: Partition, to: ChildSender): Backlog {
   const { queue_uid, partition: index } = to;
   // Notices have their own task, because they must not wait behind the sends that a full queue refuses.
-  const [from, target] = [targetOf(source_partition), `notices ${partitionKey(queue_uid, index)}`];
+  const from = targetOf(source_partition);
+  const target = `notices ${partitionKey(queue_uid, index)}`;
   const absence = new Absence();
   let has_failed = false;
   return {
@@ -43,10 +44,12 @@ export function noticeBacklog(tools: BacklogTools, source_partition: Partition, 
       const [queue, stored] = await Promise.all([finding, reading]);
       if (!absence.isCertain(queue, tools.context.options.environment.monotonic_ms()))
         throw new QueueError('queue_not_found', `the catalog lacks queue "${to.queue}"`);
-      const [records, idOf] = [stored.values(), messageIdFormatter(partition.queue, partition.index)];
+      const records = stored.values();
+      const idOf = messageIdFormatter(partition.queue, partition.index);
       const outcomes = refs.map((ref) => {
         const { id, number, note, state, outcome: code } = to.notices.rowOf(ref);
-        const [outcome, record] = [CHILD_OUTCOMES[code], ref.length > 0 ? records.next().value : undefined];
+        const outcome = CHILD_OUTCOMES[code];
+        const record = ref.length > 0 ? records.next().value : undefined;
         const details: Init<ChildOutcome> =
           outcome === 'acknowledged'
             ? { result_note: note, result: record }

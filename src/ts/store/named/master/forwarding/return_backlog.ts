@@ -27,10 +27,8 @@ interface ReturnSend {
 
 /** The messages of a partition that are being returned. One whose queue or group no longer exists stays here. */
 export function returnBacklog({ context, reader, findQueue }: BacklogTools, source_partition: Partition): Backlog {
-  const [from, source] = [
-    targetOf(source_partition),
-    `return/${source_partition.queue.queue_uid}/${source_partition.index}`,
-  ];
+  const from = targetOf(source_partition);
+  const source = `return/${source_partition.queue.queue_uid}/${source_partition.index}`;
   const batch_size_max = context.limits.returned_messages_max;
   return {
     kind: { first_batch_size: batch_size_max, batch_size_max, ...RETURNS },
@@ -46,7 +44,8 @@ export function returnBacklog({ context, reader, findQueue }: BacklogTools, sour
       for (const [at, message] of (await reader.read(queue_id, refs).then(decodeRecords)).entries()) {
         const { queue: name = '', group, id = '' } = message.origin ?? {};
         if (!queues.has(name)) queues.set(name, await findQueue(name));
-        const [queue, position] = [queues.get(name), refs[at]?.position ?? 0];
+        const queue = queues.get(name);
+        const position = refs[at]?.position ?? 0;
         const index = queue && parseMessageId(queue, id)?.index;
         if (index === undefined || !queue?.groups.some((each) => each.name === group && !each.uses_cursors)) {
           refused.push(position);

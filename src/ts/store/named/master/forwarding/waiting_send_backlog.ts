@@ -19,7 +19,8 @@ const WAITING_SENDS: BacklogKind = {
 export function waitingSendBacklog(tools: BacklogTools, source_partition: Partition, to: ForwardingTarget): Backlog {
   // No lease group has the id 0, so this differs from the name under which a group forwards its dead letters.
   const waiting_source = `${source_partition.queue.queue_uid}/${source_partition.index}/0`;
-  const [from, target] = [targetOf(source_partition), partitionKey(to.queue_uid, to.partition)];
+  const from = targetOf(source_partition);
+  const target = partitionKey(to.queue_uid, to.partition);
   return {
     kind: WAITING_SENDS,
     id: `${waiting_source} ${target}`,

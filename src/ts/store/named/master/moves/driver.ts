@@ -102,7 +102,8 @@ export class MoveDriver {
   /** Starts the moves whose turn it is. */
   sweep(): void {
     for (const id of this.#progress.keys()) if (this.#find(id) === undefined) this.#progress.delete(id);
-    const [begun, waiting]: [BegunMove[], Move[]] = [[], []];
+    const begun: BegunMove[] = [];
+    const waiting: Move[] = [];
     for (const move of this.#moves()) {
       const progress = this.#progress.get(move.id);
       const copies = move.phase === 'copying' && !move.is_forced && this.#entryOf(move) !== undefined;

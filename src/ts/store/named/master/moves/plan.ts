@@ -111,7 +111,8 @@ function surplusOf(partitions: readonly Located[], weights: readonly StoreWeight
   for (const { store_id } of partitions) surplus.set(store_id, (surplus.get(store_id) ?? 0) + 1);
   const total = weights.reduce((sum, { scale }) => sum + scale, 0);
   const quotas = weights.map(({ store_id, scale }) => {
-    const [whole, fraction] = [Math.floor((partitions.length * scale) / total), (partitions.length * scale) % total];
+    const whole = Math.floor((partitions.length * scale) / total);
+    const fraction = (partitions.length * scale) % total;
     const extra = (surplus.get(store_id) ?? 0) - whole;
     return { store_id, whole, extra, priority: fraction > 0 && extra > 0 ? total + fraction : fraction };
   });

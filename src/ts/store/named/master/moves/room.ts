@@ -57,7 +57,8 @@ export function checkFit(store_id: number, sizes: readonly (PartitionSize | unde
   ] as const;
   for (const [resource, needed, free] of needs) {
     if (needed <= free) continue;
-    const [needs_mib, has_mib] = [needed, Math.max(0, free)].map((bytes) => (bytes / MIB).toFixed(1));
+    const needs_mib = (needed / MIB).toFixed(1);
+    const has_mib = (Math.max(0, free) / MIB).toFixed(1);
     const problem = `store ${store_id} needs ${needs_mib} MiB of ${resource} for the move, but has ${has_mib} MiB`;
     throw new QueueError('no_room', `${problem}: choose another store, or let workers shrink the backlog`);
   }

@@ -130,7 +130,8 @@ export class Upload {
     }
     // The level may have risen just before the freeze. From here on, no command changes the partition.
     await this.#checkTargetLevel();
-    let [offset, checksum] = [0, 0];
+    let offset = 0;
+    let checksum = 0;
     for (const state of inPieces(this.#encodeState(), STATE_FACTOR * this.#command_bytes)) {
       checksum = stateChecksum(checksum, state);
       yield await this.#call({ step: 'state', offset, state, checksum });
@@ -166,7 +167,8 @@ export class Upload {
     for (let start = 0; start < locations.length; ) {
       const bytes_per_s = this.#bytes_per_s;
       const batch: RecordLocation[] = [];
-      let [bytes, backlog_bytes] = [0, 0];
+      let bytes = 0;
+      let backlog_bytes = 0;
       for (const location of locations.slice(start, start + this.#context.limits.move_records_max)) {
         bytes += location.length;
         if (batch.length > 0 && (bytes > this.#command_bytes || backlog_bytes >= bytes_per_s)) break;
@@ -176,7 +178,8 @@ export class Upload {
       start += batch.length;
       this.#pause((1_000 * backlog_bytes) / bytes_per_s);
       const records = await this.#reader.read(this.#source.queue_id, batch);
-      const [instances, offsets] = [batch.map(({ instance }) => instance), batch.map(({ offset }) => offset)];
+      const instances = batch.map(({ instance }) => instance);
+      const offsets = batch.map(({ offset }) => offset);
       const offset = this.#status.records;
       await this.#call({ step: 'records', offset, records, instances, offsets });
       // An earlier master may have added records too. The rest of this search would then be out of date.
@@ -201,7 +204,8 @@ export class Upload {
   }
 
   #encodeState(): Uint8Array[] {
-    const [partition, freeze] = [this.#partition(), this.#freeze()];
+    const partition = this.#partition();
+    const freeze = this.#freeze();
     if (freeze === undefined) throw outOfStep();
     const { partitions, changes, counter_floor } = this.#context.options.machine.features(this.#paxos_group);
     const { queue_uid, queue_id } = this.#source;
@@ -263,7 +267,8 @@ function recordsIn(
 }
 
 function* inPieces(parts: readonly Uint8Array[], piece_bytes: number): Generator<Uint8Array> {
-  let [piece, filled] = [new Uint8Array(piece_bytes), 0];
+  let piece = new Uint8Array(piece_bytes);
+  let filled = 0;
   for (const part of parts) {
     for (let at = 0; at < part.length; ) {
       const slice = part.subarray(at, at + piece_bytes - filled);
@@ -272,7 +277,8 @@ function* inPieces(parts: readonly Uint8Array[], piece_bytes: number): Generator
       filled += slice.length;
       if (filled < piece_bytes) continue;
       yield piece;
-      [piece, filled] = [new Uint8Array(piece_bytes), 0];
+      piece = new Uint8Array(piece_bytes);
+      filled = 0;
     }
   }
   if (filled > 0) yield piece.subarray(0, filled);

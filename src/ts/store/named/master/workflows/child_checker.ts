@@ -124,7 +124,9 @@ export class ChildChecker {
 
   /** `queue` is undefined if the catalog does not have it. */
   async #check(partition: Partition, spawned: Spawned, queue: QueueEntry | undefined, to: ChildTarget): Promise<void> {
-    const [context, progress, from] = [this.#context, this.#progressOf(to), targetOf(partition)];
+    const context = this.#context;
+    const progress = this.#progressOf(to);
+    const from = targetOf(partition);
     let { abort_count } = spawned;
     const is_certain = progress.absence.isCertain(queue, this.#now());
     const is_due = this.#now() >= progress.next_ms;
@@ -132,7 +134,9 @@ export class ChildChecker {
     for (let next = to.unfinished.first; is_certain && next <= last; next = to.unfinished.firstFrom(next)) {
       if (context.find(from) !== partition || !context.leads(context.paxosGroupOf(from))) return;
       const waiting = queue && partition.waiting_sends.to(to)?.refs;
-      const [numbers, abort, replaced]: [number[], number[], number[]] = [[], [], []];
+      const numbers: number[] = [];
+      const abort: number[] = [];
+      const replaced: number[] = [];
       let owner = spawned.ownerOf(next);
       for (const number of to.unfinished.from(next)) {
         if (numbers.length === context.limits.checked_children_max) break;
