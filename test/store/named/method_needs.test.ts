@@ -218,6 +218,18 @@ test('a client asks for the level once, and only for a request that needs a feat
   t.deepEqual(sent, ['ListQueues', 'ListSources', 'ListSources']);
 });
 
+test('a long poll uses the level that its client already knows', async (t) => {
+  const { cluster, client, run } = await startMaster(t);
+  const [result] = await run(client.send('jobs', [{ body: Uint8Array.of(1) }]));
+  if (result === undefined || 'error' in result) return t.fail('the send has failed');
+  t.true(await run(client.levels.has('signal_reads')));
+  const sent = recordCalls(cluster);
+  await run(client.status.awaitOutcome('jobs', result.id, { group: 'default', wait_ms: 1 }));
+  // The level comes from the master of the store's first Paxos group, which may be down while the partition's is up.
+  t.true(sent.includes('AwaitMessage'));
+  t.false(sent.includes('ListQueues'));
+});
+
 /** Starts two stores that share the queue "jobs". The store of its last partition is at the first level. */
 async function startMixed(t: ExecutionContext) {
   const { cluster, run } = startVirtual(t);

@@ -116,6 +116,11 @@ export interface ConnectionOptions {
    * for the level first would make forwarding and moves depend on the master of the other store's first Paxos group too.
    */
   readonly is_store?: boolean;
+  /**
+   * The levels that another connection of the same client finds out, so that this one need not ask the stores again.
+   * @default this connection asks them itself
+   */
+  readonly levels?: StoreLevels;
 }
 
 /** The default of `CallOptions.timeout_ms`. */
@@ -154,7 +159,7 @@ export class QueueConnection {
   readonly #is_store: boolean;
   #is_closed = false;
 
-  constructor({ rpc, direct, topology, environment, is_store = false }: ConnectionOptions) {
+  constructor({ rpc, direct, topology, environment, is_store = false, levels }: ConnectionOptions) {
     this.#is_store = is_store;
     this.#direct = direct;
     this.environment = environment;
@@ -166,9 +171,11 @@ export class QueueConnection {
       async (name) => (await this.callCatalog('GetQueue', { name }, { timeout_ms: ATTEMPT_MS })).queue,
     );
     // Every store answers this method, whether or not it holds the catalog.
-    this.levels = new StoreLevels(topology, (store_id, options) =>
-      this.#call('ListQueues', this.#catalogTarget(store_id), { limit: 0 }, options, ATTEMPT_MS),
-    );
+    this.levels =
+      levels ??
+      new StoreLevels(topology, (store_id, options) =>
+        this.#call('ListQueues', this.#catalogTarget(store_id), { limit: 0 }, options, ATTEMPT_MS),
+      );
     this.#outages = new StoreOutages(environment, (store_id) => this.#hasOutageEnded(store_id));
   }
 
