@@ -9,6 +9,10 @@ const inRoot = (path) => fileURLToPath(new URL(`../../${path}`, import.meta.url)
 
 /** The protobuf types that each kind of field may have in a record. The kind `object` is a sub-message. */
 const RECORD_TYPES = { text: ['string'], number: ['uint32', 'int64'], instant: ['int64'] };
+/** The same for the messages of the stream, which have the values of JSON. */
+const STREAM_TYPES = { text: ['string'], number: ['uint32', 'uint64'], instant: ['string'] };
+/** The keywords of a JSON schema that the generated checker enforces for a stored field, or that set no limit. */
+const STORED_KEYWORDS = ['type', 'description', 'minLength', 'maxLength', 'minimum', 'maximum'];
 
 /**
  * One field of a message, or one member of a field such as `retry`.
@@ -28,14 +32,23 @@ const RECORD_TYPES = { text: ['string'], number: ['uint32', 'int64'], instant: [
  * @property {string} [default]
  */
 
+/** Reads the declarations of this checkout, and returns the result of `describeFields`. */
+export async function loadFields() {
+  return describeFields(await importSources(), loadProto());
+}
+
+/** Parses the two .proto files that declare the fields. */
+export function loadProto() {
+  const files = ['proto/queues.proto', 'proto/stream.proto'].map(inRoot);
+  return new protobuf.Root().loadSync(files, { keepCase: true });
+}
+
 /**
  * Returns the messages of the two .proto files by name, the fields in their order in a record, and the features that they
- * need, newest first. Throws if the declarations disagree.
+ * need, newest first. Throws if the declarations disagree, or if the generated code could not handle a field.
  */
-export async function loadFields() {
-  const { SENT_FIELDS, levelOf, KEY_BYTES_MAX } = await importSources();
-  const files = ['proto/queues.proto', 'proto/stream.proto'].map(inRoot);
-  const root = new protobuf.Root().loadSync(files, { keepCase: true }).resolveAll();
+export function describeFields({ SENT_FIELDS, levelOf, KEY_BYTES_MAX }, root) {
+  root.resolveAll();
   const queues = root.lookup('phxqueue.queues').nested;
   const stream = root.lookup('phxqueue.stream').nested;
   const fields = describeAll(SENT_FIELDS, queues.QueueMessage, stream.NewMessage);
@@ -44,6 +57,7 @@ export async function loadFields() {
   if (long_text) throw unsupported(long_text.record, 'a text that is longer than a key');
   for (const field of fields.filter(({ kept }) => kept !== 'sent')) {
     field.received = declarationOf(stream.ReceivedMessage, field.name);
+    checkType(field.received, field, STREAM_TYPES);
     checkStored(field, KEY_BYTES_MAX);
   }
   const features = [...new Set(fields.flatMap(({ feature }) => feature ?? []))];
@@ -75,13 +89,20 @@ function describe(name, definition, record_type, sent_type) {
   const kind = format === 'date-time' ? 'instant' : { string: 'text', integer: 'number', object: 'object' }[type];
   const record = declarationOf(record_type, kind === 'instant' ? `${name}_ms` : name);
   const sent = declarationOf(sent_type, name);
-  const is_supported = kind === 'object' ? record.resolvedType : RECORD_TYPES[kind]?.includes(record.type);
-  if (!is_supported || record.repeated) throw unsupported(record, `a field with the JSON type ${type}`);
+  checkType(record, { kind, schema: definition.schema }, RECORD_TYPES);
+  checkType(sent, { kind, schema: definition.schema }, STREAM_TYPES);
   const zero = defaultOf(record);
   const has_default = kind === 'number' && Number(zero) >= minimum;
   const member_definitions = Object.fromEntries(Object.entries(properties).map(([key, schema]) => [key, { schema }]));
   const members = describeAll(member_definitions, record.resolvedType, sent.resolvedType);
   return { ...definition, name, kind, record, sent, zero, has_default, members };
+}
+
+/** Throws unless a declaration in a .proto file is a single value, of one of the `types` that suit the field. */
+function checkType(declaration, { kind, schema }, types) {
+  const { type, resolvedType, repeated, map } = declaration;
+  const is_supported = kind === 'object' ? resolvedType instanceof protobuf.Type : types[kind]?.includes(type);
+  if (!is_supported || repeated || map) throw unsupported(declaration, `a field with the JSON type ${schema.type}`);
 }
 
 /**
@@ -90,6 +111,8 @@ function describe(name, definition, record_type, sent_type) {
  * default, or the field would change the bytes of every record.
  */
 function checkStored({ kind, schema, record }, key_bytes_max) {
+  const keyword = Object.keys(schema).find((each) => !STORED_KEYWORDS.includes(each));
+  if (keyword !== undefined) throw unsupported(record, `a stored field whose schema has \`${keyword}\``);
   const is_like_key = kind === 'text' && schema.minLength === 1 && schema.maxLength === key_bytes_max;
   const is_count = kind === 'number' && schema.minimum === 0 && omittedValueOf(record) !== undefined;
   if (is_like_key || is_count) return;
