@@ -1,5 +1,5 @@
 /**
- * Keeps a gateway responsive when sends need more CPU time than it has. While the gateway keeps up, every request goes
+ * Keeps a gateway responsive when sends need more CPU time than it has. While the gateway keeps up, requests go
  * straight to the HTTP server, and this file just tracks which connections are between two requests.
  *
  * When the gateway falls behind, it offers each read to the shedder. If the read begins a send, the shedder takes it
@@ -12,6 +12,9 @@
  *
  * The shedder takes a send only from an idle connection, because its refusal would otherwise overtake an earlier reply.
  * Whatever it does not take stays on the usual path to the HTTP server.
+ *
+ * If several connections without TLS wait to be accepted, the gateway offers their first bytes to the shedder before it
+ * creates their sockets. It does so whether or not it has fallen behind.
  */
 import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
@@ -19,7 +22,7 @@ import type { Duplex } from 'node:stream';
 import type { SendBacklog } from './send_backlog.js';
 import { peekSend, type Refusal, type SendMatcher, type UnparsedSend } from './unparsed_send.js';
 
-/** A socket reads up to this many bytes at once, so a waiting send occupies about this much memory at most. */
+/** A socket reads up to this many bytes at once, and a waiting send counts as at most one such read. */
 const READ_BYTES_MAX = 64 * 1024;
 
 /** What the shedder knows about one socket. */
@@ -108,8 +111,8 @@ export class LoadShedder {
 
   /**
    * Puts the send with which a read begins into the backlog, and returns true. The shedder later calls one of the
-   * functions of `input`. It returns false if the connection is not idle, if the read is no send or has further requests
-   * behind the send, or if the backlog has no memory for it.
+   * functions of `input`. It returns false if the connection is not idle or has too many unsent replies, if the read is
+   * no send or has further requests behind the send, or if the backlog has no memory for it.
    */
   takeSend(socket: Socket, read: Buffer, input: WaitingInput): boolean {
     const connection = this.#connections.get(socket);

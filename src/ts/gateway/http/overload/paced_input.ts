@@ -18,7 +18,7 @@
  * | `queued`, `send_waiting` | A read | Queue it, and stop reading | Unchanged |
  * | `queued` | The socket's turn | Pass the oldest read on | `flowing` once the queue is empty |
  * | `send_waiting` | The shedder starts the send | Pass its read on | `queued` if reads remain, or `flowing` |
- * | `send_waiting` | The shedder refuses the send | Drop its bytes, also later ones | The same |
+ * | `send_waiting` | The shedder refuses the send | Drop its bytes, also later ones | `queued` if reads remain, or `flowing` |
  *
  * The end of the input (the client's FIN) is queued like a read, so it never overtakes data.
  */

@@ -2,20 +2,21 @@
  * Keeps the unparsed sends for which a gateway has no CPU time yet, and decides which of them to refuse.
  *
  * Normally every send is started as soon as a turn of the event loop has time for it. Each queue's sends start in the
- * order of their arrival, and the queues alternate. A *burst* of sends that ends is served whole, however long it takes,
- * because there is no timer: only the arrival of a send can cause refusals. That arrival refuses the oldest sends of its
- * own queue if they are overdue. The state of the backlog says when a send is overdue:
+ * order of their arrival, and the queues alternate. There is no timer: only the arrival of a send can cause refusals. So
+ * once a *burst* of sends has stopped arriving, all that still wait are served, however long that takes. An arrival
+ * refuses up to two of the oldest sends of its own queue, if they are overdue. The state of the backlog says when:
  *
- * | State | A send is overdue after | Sends in progress for one queue |
+ * | State | A send is overdue after | A queue starts its next send |
  * |---|---|---|
- * | `burst` | 2 s, or 5 s if the arriving sends are the first of their connections | Any number |
- * | `overload` | 100 ms | At most 256 |
+ * | `burst` | 2 s, or 5 s if the arriving sends are the first of their connections | Always |
+ * | `overload` | 100 ms | Only while it has fewer than 256 in progress |
  *
  * Each arrival sets the state anew. It is `overload` if a send was refused in the last 3 s or the server is short of
- * connections, and `burst` otherwise. The state is the same for all queues.
+ * connections, and `burst` otherwise. The state is the same for all queues. While new connections need the turn, an
+ * arrival neither sets the state nor refuses anything, and the queue's next arrival may refuse two more in its place.
  *
- * Two kinds of send are never refused: the last 32 of the whole backlog, and those of a queue whose backlog is below the
- * average of the queues that have sends waiting or in progress. A flood for one queue thus spares the others.
+ * Refusals never leave fewer than 32 sends in the whole backlog. They also spare a queue whose backlog is below the
+ * average of the queues that have sends waiting or in progress, so a flood for one queue does not hit the others.
  */
 import type { TurnBudget } from '../../../common/throttling/turn_budget.js';
 
@@ -27,7 +28,7 @@ const OVERLOAD_MS = 3_000;
 const REFUSALS_PER_ARRIVAL = 2;
 /** Refusals leave at least this many sends. So few are waiting for one slow turn, and not because of an overload. */
 const SENDS_MIN = 32;
-/** In an overload, a queue has at most this many sends in progress. More would only wait at a master that is busy too. */
+/** In an overload, a queue with this many sends in progress starts no more. They would only wait at a busy master. */
 const RUNNING_MAX = 256;
 /** Once the waiting sends occupy this much memory, `add` takes no further one that needs memory. */
 const BYTES_MAX = 16 * 1024 * 1024;

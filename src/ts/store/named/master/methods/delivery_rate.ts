@@ -10,7 +10,8 @@
  * - A *sliding window* allows 1.05 times the rate, rounded up, within any second. With the bucket alone, a receiver could
  *   take all saved tokens and then the refill, which is twice the rate within one second.
  *
- * For a receiver that asks all the time, the bucket is the limit, and the window never fills.
+ * For a receiver that asks all the time, the bucket is normally the limit. The window becomes the limit for about a second
+ * after the receiver has taken saved tokens, after a failover, and after the rate was lowered.
  */
 import type { TakeRateResponse } from '../../../../protocol/messages.js';
 
