@@ -179,6 +179,8 @@ export const MOVES: Moves = {
   'src/ts/sdk/working/worker_options.ts': 'src/ts/sdk/api/worker_options.ts',
   'src/ts/store/named/master/push/claims.ts': 'src/ts/store/named/master/push/assignments.ts',
   'src/ts/store/named/memory/history_shares.ts': 'src/ts/store/named/memory/history_quotas.ts',
+  'src/ts/store/named/master/methods/burst_shares.ts': 'src/ts/store/named/master/subscriptions/allotments.ts',
+  'src/ts/store/named/master/methods/watches.ts': 'src/ts/store/named/master/subscriptions/waiting_lines.ts',
   'src/ts/store_client/queues/ack_sends.ts': 'src/ts/store_client/queues/settling/ack_sends.ts',
   'src/ts/store_client/queues/admin_client.ts': 'src/ts/store_client/queues/admin/admin_client.ts',
   'src/ts/store_client/queues/catalog_client.ts': 'src/ts/store_client/queues/catalog/catalog_client.ts',

@@ -30,6 +30,7 @@ import { removeDeadLetters } from '../results/dead_letter_removal.js';
 import { messageNotFound } from '../results/reports.js';
 import type { StatusMethod } from '../results/status_methods.js';
 import type { ScheduleMethod } from '../schedules/service.js';
+import type { Watches } from '../subscriptions/waiting_lines.js';
 import type { TestingMethod } from '../testing/methods.js';
 import type { WorkflowMethod } from '../workflows/service.js';
 import type { CatalogMethod } from './catalog_methods.js';
@@ -38,7 +39,6 @@ import { resetTime } from './reset_time.js';
 import type { SourceMethod } from './source_methods.js';
 import { cursorStats, holdStats, partitionStats } from './stats.js';
 import { listTenants, purgeMatching } from './tenants.js';
-import type { Watches } from './watches.js';
 
 type AdminMethod = Exclude<
   keyof Handlers,

@@ -38,8 +38,8 @@ import { identityOfSent } from '../identities.js';
 import type { ShareBalancer } from '../shares/balancer.js';
 import { NO_OUTBOX_ID, withOriginals, withOutboxRows } from '../sources/outbox_rows.js';
 import { checkDurableSource } from '../sources/source_check.js';
+import type { Watches } from '../subscriptions/waiting_lines.js';
 import { plainWork, workOf } from './send_throttle.js';
-import type { Watches } from './watches.js';
 
 const NO_DIGEST = new Uint8Array(0);
 const TOO_LATE = `deliver_at_ms must be at most ${DELAY_MS_MAX} ms ahead`;

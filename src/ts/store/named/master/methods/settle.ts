@@ -11,8 +11,8 @@ import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import { backoffMs } from '../../replicated/leases/settle.js';
 import { proposeAckWithSends } from '../forwarding/waiting_send_methods.js';
 import { detailsOf } from '../results/settlement.js';
+import type { Watches } from '../subscriptions/waiting_lines.js';
 import { currentLeases } from './current_leases.js';
-import type { Watches } from './watches.js';
 
 /** The master's entry point for acks, nacks, extensions and releases. Every transport ends here. */
 export class Settling {

@@ -5,8 +5,8 @@ import type { PubView } from '../../../config/queue_view.js';
 import { type QueueContext, targetOf } from '../../context.js';
 import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
 import type { Partition } from '../../replicated/leases/partition.js';
+import type { Watches } from '../subscriptions/waiting_lines.js';
 import { cursorStats, groupStats } from './stats.js';
-import type { Watches } from './watches.js';
 
 /** Answers GetTotals. Every gateway asks every few seconds, so it only names the idle partitions that the caller knows. */
 export class Totals {

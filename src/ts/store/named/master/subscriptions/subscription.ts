@@ -11,10 +11,10 @@ import {
 import type { QueueContext } from '../../context.js';
 import type { LeaseGrant } from '../../replicated/leases/grant.js';
 import { type Leasing, requestDigest } from '../methods/leasing.js';
-import type { CreditWait, Share, Watches } from '../methods/watches.js';
 import type { CommitWaits } from './commit_waits.js';
 import { type PendingLease, releasePending } from './pending_leases.js';
 import type { Repetitions } from './repetitions.js';
+import type { CreditWait, Share, Watches } from './waiting_lines.js';
 
 /** The most lease commands of one subscription between their proposal and their delivery. */
 export const PENDING_LEASES_MAX = 8;

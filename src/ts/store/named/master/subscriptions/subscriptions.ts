@@ -20,10 +20,10 @@ import { SettleAction } from '../../../../protocol/queues/methods.js';
 import type { RpcCaller } from '../../../../rpc/server/connection.js';
 import type { QueueContext } from '../../context.js';
 import { type Leasing, requestDigest } from '../methods/leasing.js';
-import type { Watches } from '../methods/watches.js';
 import { CommitWaits } from './commit_waits.js';
 import { Repetitions } from './repetitions.js';
 import { type Recipient, Subscription, type SubscriptionTools } from './subscription.js';
+import type { Watches } from './waiting_lines.js';
 
 /** How far a cancel can overtake the first attempt of its receive, which travels on another connection. */
 const OVERTAKING_MS_MAX = 10_000;

@@ -6,7 +6,7 @@ import type { RpcCaller } from '../../../../../src/ts/rpc/server/connection.js';
 import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
 import { QueueContext } from '../../../../../src/ts/store/named/context.js';
 import { RateLimits } from '../../../../../src/ts/store/named/master/methods/rate_limits.js';
-import { type Share, Watches } from '../../../../../src/ts/store/named/master/methods/watches.js';
+import { type Share, Watches } from '../../../../../src/ts/store/named/master/subscriptions/waiting_lines.js';
 import type { LeaseGroup } from '../../../../../src/ts/store/named/replicated/leases/lease_group.js';
 import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import type { QueueConnection } from '../../../../../src/ts/store_client/queues/connection/connection.js';

@@ -14,10 +14,10 @@ import type { KindFilter } from '../../replicated/leases/lanes/kind_filter.js';
 import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { Partition } from '../../replicated/leases/partition.js';
-import { ChannelTurns } from '../subscriptions/channel_turns.js';
-import { Supply } from '../subscriptions/supply.js';
-import { BurstShares } from './burst_shares.js';
-import type { RateLimits } from './rate_limits.js';
+import type { RateLimits } from '../methods/rate_limits.js';
+import { BurstShares } from './allotments.js';
+import { ChannelTurns } from './spare_channels.js';
+import { Supply } from './supply.js';
 
 /** After it has woken a watch, the store gives its client this long to lease before it serves the next in line. */
 const TURN_MS = 20;
