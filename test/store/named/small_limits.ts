@@ -29,7 +29,7 @@ export function drawLimits(seed: number): MasterLimits {
 
 /** Calls `onExcess` whenever a replica exceeds a limit on its commands, its batches or the calls that it holds. */
 export function watchBounds(queues: NamedQueues, onExcess: (problem: string) => void): void {
-  const { context, handlers, watches, status } = queues;
+  const { context, handlers, lines, status } = queues;
   const { limits, options } = context;
   const { waits_max } = options.wait_limits;
   const check = (what: string, count = 0, max = 0): void => {
@@ -70,7 +70,7 @@ export function watchBounds(queues: NamedQueues, onExcess: (problem: string) => 
       inspect(reply, ...call);
       return reply;
     };
-  const checkWatches = (): void => check('watches and subscriptions', watches.count, waits_max);
+  const checkWatches = (): void => check('watches and subscriptions', lines.count, waits_max);
   const { ListMessages } = handlers;
   const wrapped: Partial<typeof handlers> = {
     Watch: after(handlers.Watch, checkWatches),

@@ -116,7 +116,7 @@ interface Registrar {
 }
 
 /** Registers the metrics. */
-export function observeNamedQueues(metrics: ReplicaMetrics, { context, status, watches }: NamedQueues): void {
+export function observeNamedQueues(metrics: ReplicaMetrics, { context, status, lines }: NamedQueues): void {
   const register = (definition: Definition, labelNames: string[], readAll: StreamedMetricOptions['read']): void => {
     const name = `phxqueue_${labelNames.at(-1)}_${definition.name}`;
     // Prometheus would take the lower counts of a replica that catches up for a reset, and their rise for new events.
@@ -149,7 +149,7 @@ export function observeNamedQueues(metrics: ReplicaMetrics, { context, status, w
   const waits_help = 'Callers that wait for the outcome of a message';
   metrics.gauge('phxqueue_store_outcome_waits', waits_help, [], (set) => set(status.waits.count));
   const watch_help = 'Watch and Lease requests that wait for messages of named queues';
-  metrics.gauge('phxqueue_store_watches', watch_help, [], (set) => set(watches.count));
+  metrics.gauge('phxqueue_store_watches', watch_help, [], (set) => set(lines.count));
 }
 
 /** An age is the maximum over the partitions, and every other gauge is their sum. */

@@ -1,5 +1,7 @@
 import type { PlantedMutant } from '../../../support/mutants.js';
 
+const SUBSCRIPTION = 'store/named/master/subscriptions/subscription.js';
+
 /** The bugs in overlapping leases and channels that the simulator must find. */
 export const STREAM_MUTANTS: readonly PlantedMutant[] = [
   {
@@ -18,6 +20,29 @@ export const STREAM_MUTANTS: readonly PlantedMutant[] = [
     violation: /gap in request ids:/,
     changes: [
       { file: 'store/named/replicated/leases/grant.js', from: '!followsDelivery(group, command)', to: 'false' },
+    ],
+  },
+  {
+    name: "a line allots an even part of the messages whatever the subscription's credit",
+    violation: /assertion failed: an allotment is within the credit/,
+    changes: [
+      {
+        file: 'store/named/master/subscriptions/allotments.js',
+        from: 'Math.min(credit, Math.ceil(free / rivals))',
+        to: 'Math.ceil(free / rivals)',
+      },
+    ],
+  },
+  {
+    name: 'a subscription overlaps its leases after they have used all of its credit',
+    violation: /assertion failed: a subscription in line has credit/,
+    changes: [{ file: SUBSCRIPTION, from: ' || this.credit <= 0', to: '' }],
+  },
+  {
+    name: 'a subscription keeps the commands behind an empty one, and so skips a request id',
+    violation: /assertion failed: the oldest command has the request id of the next delivery/,
+    changes: [
+      { file: SUBSCRIPTION, from: '#skipEmpty() {\n        this.#releaseLaterCommands();', to: '#skipEmpty() {' },
     ],
   },
 ];

@@ -200,7 +200,7 @@ export class Trial {
     await Promise.all([client.close(), bystander.close()]);
     for (const store of cluster.stores) cluster.kill(store);
     await clock.pass(6_000, () => cluster.timers === 0);
-    const held = cluster.stores.some(({ queues }) => queues.watches.count !== 0 || queues.status.waits.count !== 0);
+    const held = cluster.stores.some(({ queues }) => queues.lines.count !== 0 || queues.status.waits.count !== 0);
     return [
       ...(held ? ['a stopped store counts a wait'] : []),
       ...(cluster.timers > 0 ? ['a stopped store has a timer'] : []),

@@ -10,7 +10,7 @@ import { startMoves } from './fixture.js';
 test('a frozen partition offers its messages to no receiver', async (t) => {
   const { source, send, stopAt } = await startMoves(t);
   await send('a');
-  const available = () => source.queues.watches.available(targetOf(source.partition('jobs'), 1));
+  const available = () => source.queues.lines.availability.available(targetOf(source.partition('jobs'), 1));
   t.is(available(), 1);
   await stopAt('state');
   t.is(available(), 0);

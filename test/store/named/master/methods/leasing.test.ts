@@ -164,10 +164,10 @@ test('a poll of an empty partition asks the first partition for no tokens', asyn
 
 test('a replica remembers the last 10,000 failed requests of rate-limited groups', async (t) => {
   const master = await startLimited(t, 10);
-  const { context, connection, watches } = master.store.queues;
+  const { context, connection, lines } = master.store.queues;
   const failure = new Error('the first partition does not answer');
   const rates = Object.assign(new RateLimits(context, connection), { take: () => Promise.reject(failure) });
-  const leasing = new Leasing(context, new RecordReader(context), rates, watches);
+  const leasing = new Leasing(context, new RecordReader(context), rates, lines.availability);
   const [target, request] = [complete('QueueTarget', master.target), complete('LeaseRequest', ONE)];
   const digest = requestDigest('');
   const attempt = (id: number) =>

@@ -81,8 +81,8 @@ test('a subscription gets its share at whichever reading of the clock the wait f
     let readings = 0;
     clock.monotonic_ms = () => monotonic_ms() + (++readings >= reading ? 200 : 0);
     let count = 0;
-    store.queues.watches.waitForShare(target, { credit: 1, per_key: 1 }, monotonic_ms(), (share) => {
-      count = share?.count ?? 0;
+    store.queues.lines.waitForAllotment(target, { credit: 1, per_key: 1 }, monotonic_ms(), (allotment) => {
+      count = allotment?.count ?? 0;
     });
     clock.advanceSync(200);
     t.is(count, 1, `reading ${reading}`);

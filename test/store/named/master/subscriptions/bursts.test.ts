@@ -1,7 +1,7 @@
 /** How the workers of one or more gateways share the messages of a queue with several partitions. */
 import test, { type ExecutionContext } from 'ava';
 import { sleep } from '../../../../../src/ts/common/time/environment.js';
-import { BurstShares } from '../../../../../src/ts/store/named/master/subscriptions/allotments.js';
+import { BurstAllotments } from '../../../../../src/ts/store/named/master/subscriptions/allotments.js';
 import { startVirtual } from '../../../../support/virtual_store.js';
 
 const SLOTS = 10;
@@ -64,7 +64,7 @@ for (const layout of [[6], [2, 2, 2], [1, 5], [1, 1, 1, 1, 1, 1]]) {
 
 test('the single messages of several partitions go to different clients', (t) => {
   const queue_ids = [7, 8, 9];
-  const burst = new BurstShares(new Map(queue_ids.map((queue_id) => [queue_id, 1])), 3);
+  const burst = new BurstAllotments(new Map(queue_ids.map((queue_id) => [queue_id, 1])), 3);
   t.deepEqual(burst.take(queue_ids, 1), [1, 0, 0]);
   t.deepEqual(burst.take(queue_ids, 2), [0, 1, 1]);
 });

@@ -5,6 +5,7 @@ import { sleep } from '../../../../../src/ts/common/time/environment.js';
 import { PhxError } from '../../../../../src/ts/errors.js';
 import { decode } from '../../../../../src/ts/protocol/messages.js';
 import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
+import { handleWatch } from '../../../../../src/ts/store/named/master/methods/watch.js';
 import type { Delivery } from '../../../../../src/ts/store_client/queues/receiving/subscription.js';
 import { like } from '../../../../support/like.js';
 import { startVirtual } from '../../../../support/virtual_store.js';
@@ -179,9 +180,9 @@ for (const [partitions, with_channels, gateways, burst] of [
 test('an idle worker returns to a single wait', async (t) => {
   const { clock, store, warmWorker } = await start(t);
   await warmWorker(100);
-  t.is(store.queues.watches.count, 12);
+  t.is(store.queues.lines.count, 12);
   await clock.advance(45_000);
-  t.true(store.queues.watches.count <= 2);
+  t.true(store.queues.lines.count <= 2);
 });
 
 test('a high rate of messages closes the channels', async (t) => {
@@ -202,7 +203,7 @@ test('a channel gets the leases of a lost reply from the next master', async (t)
   };
   await sendAndWait();
   like(t, worker.deliveries, { length: 1, 0: { reply: { messages: { length: 1, 0: { attempt: 1 } } } } });
-  t.is(store.queues.watches.count, 12);
+  t.is(store.queues.lines.count, 12);
 });
 
 test('a channel without a reply keeps no slot idle, and its late leases lose no attempt', async (t) => {
@@ -356,16 +357,17 @@ test("channels that exceed half of a master's room for subscriptions stay closed
 
 test('a channel that has left does not make the master keep messages for a watch', async (t) => {
   const { clock, store, run, send, target } = await start(t, 1);
-  const { watches } = store.queues;
+  const { context, lines } = store.queues;
   const request = { target, queue_ids: [target.queue_id], wait_ms: 1_000, waited_ms: 0, idle_workers: 2 };
-  const watching = watches.watch(target, request, new SingleCaller());
+  const watching = handleWatch(context, lines, target, request, new SingleCaller());
   const counts: unknown[] = [];
   const wait = { channel_of: 'w', credit: 1, per_key: 1 };
-  const enter = () => watches.waitForShare(target, wait, clock.monotonic_ms(), (share) => counts.push(share?.count));
+  const enter = () =>
+    lines.waitForAllotment(target, wait, clock.monotonic_ms(), (allotment) => counts.push(allotment?.count));
   const leave = enter();
   leave();
   await run(Promise.all([send(), watching]));
-  watches.leaseFinished(target);
+  lines.leaseFinished(target);
   enter();
   t.deepEqual(counts, [undefined, 1]);
 });

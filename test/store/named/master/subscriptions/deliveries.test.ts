@@ -30,11 +30,11 @@ async function unsubscribe({ call }: Master, request_id: string): Promise<number
 async function subscribeWithReply({ store, target, clock }: Master, reply: () => LeaseResponse) {
   const found = [Promise.resolve([{ id: 1, lease: 1 }])];
   const leasing = { grant: () => found.pop() ?? [], reply } as unknown as Leasing;
-  const { context, watches } = store.queues;
+  const { context, lines } = store.queues;
   const events: unknown[] = [];
   const recipient = { onDelivery: () => events.push('delivery'), onEnd: (error: unknown) => events.push(error) };
   const request = complete('LeaseRequest', { max: 1 });
-  new Subscriptions(context, watches, leasing).open(target, request, new SingleCaller(), recipient).start();
+  new Subscriptions(context, lines, leasing).open(target, request, new SingleCaller(), recipient).start();
   await clock.advance(1);
   return events;
 }
@@ -159,7 +159,7 @@ test('the message of a lease that has failed goes to the next subscription', asy
 test('a subscription keeps waiting if a later command has removed all its leased messages', async (t) => {
   const master = await startMaster(t);
   t.deepEqual(await subscribeWithReply(master, () => complete('LeaseResponse', {})), []);
-  t.is(master.store.queues.watches.count, 1);
+  t.is(master.store.queues.lines.count, 1);
 });
 
 test('a subscription ends with the error that keeps it from reading its messages', async (t) => {

@@ -81,7 +81,7 @@ test("subscriptions beyond the number that their own node's master holds share a
   const own = store.service.direct(server, { ip: '127.0.0.1', port: 1, paxos_port: 0 });
   const running = Array.from({ length: 120 }, () => client.subscribe('q', { ownMaster: () => own }).run());
   await clock.advance(1_000);
-  t.is(store.queues.watches.count, 76);
+  t.is(store.queues.lines.count, 76);
   await run(sendAll(client, 'q', ...running.map(() => message('a'))));
   t.is((await run(Promise.all(running))).flatMap((last) => last?.reply.messages ?? []).length, 120);
 });

@@ -19,12 +19,12 @@ const LEASE_MS = 5_000;
 const WARM_UP = 8;
 const UNKNOWN = { reason: 'unavailable', outcome_unknown: true };
 
-/** Starts a worker beside a master whose thread is idle for `idle_share` of the time. */
-async function start(t: ExecutionContext, { credit = 100, idle_share = 1, level = 7, warm_up_ms = COMMIT_MS } = {}) {
+/** Starts a worker beside a master whose thread is idle for `idle_fraction` of the time. */
+async function start(t: ExecutionContext, { credit = 100, idle_fraction = 1, level = 7, warm_up_ms = COMMIT_MS } = {}) {
   const master = await startMaster(t, {}, level);
   const { cluster, clock, store, client, call } = master;
   cluster.createQueues = (_, options) =>
-    new NamedQueues({ idleMs: () => idle_share * clock.monotonic_ms(), ...options });
+    new NamedQueues({ idleMs: () => idle_fraction * clock.monotonic_ms(), ...options });
   store.restart();
   const replies = new FairBudget<number>({ bytes_max: Infinity, owner_bytes_max: Infinity });
   const server = {
@@ -115,7 +115,7 @@ test('each message is leased in the commit of its send, under the next request i
 for (const [when, options] of [
   ['below feature level 7', { level: 6 }],
   ['while commits are fast', { warm_up_ms: 1 }],
-  ['while the thread is busy', { idle_share: 0.1 }],
+  ['while the thread is busy', { idle_fraction: 0.1 }],
 ] as const) {
   test(`leases do not overlap ${when}`, async (t) => {
     const { worker, trickle, commits } = await start(t, options);

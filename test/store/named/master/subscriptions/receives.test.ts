@@ -41,7 +41,7 @@ test('a cancel ends the wait at the master at once', async (t) => {
   const master = await startMaster(t);
   const receiving = receive(master, { request_id: 'r' });
   await master.run(receive(master, { max: 0, request_id: 'r', cancels: true }));
-  t.is(master.store.queues.watches.count, 0);
+  t.is(master.store.queues.lines.count, 0);
   await master.run(receiving);
 });
 
@@ -105,7 +105,7 @@ test('a request ends with its first delivery, and leaves no subscription, timer 
   const receiving = receive(master, { max: 5 }, caller);
   await master.send('a');
   await master.run(receiving);
-  t.is(master.store.queues.watches.count, 0);
+  t.is(master.store.queues.lines.count, 0);
   t.false([...timers].some(({ delay_ms }) => delay_ms === WAIT_MS));
   t.is(caller.listeners, 0);
 });

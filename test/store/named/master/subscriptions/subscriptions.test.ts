@@ -224,7 +224,7 @@ test('receives beyond the number of subscriptions that a master holds share a wa
   const { store, run, send, subscribe } = await start(t);
   const workers = [];
   for (const _ of numbered(120)) workers.push(await subscribe());
-  t.is(store.queues.watches.count, 76);
+  t.is(store.queues.lines.count, 76);
   await send(...numbered(120));
   t.is((await run(Promise.all(workers.map(({ received }) => received)))).flat().length, 120);
 });

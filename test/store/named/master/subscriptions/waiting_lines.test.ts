@@ -6,7 +6,10 @@ import type { RpcCaller } from '../../../../../src/ts/rpc/server/connection.js';
 import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
 import { QueueContext } from '../../../../../src/ts/store/named/context.js';
 import { RateLimits } from '../../../../../src/ts/store/named/master/methods/rate_limits.js';
-import { type Share, Watches } from '../../../../../src/ts/store/named/master/subscriptions/waiting_lines.js';
+import { handleWatch } from '../../../../../src/ts/store/named/master/methods/watch.js';
+import type { Allotment } from '../../../../../src/ts/store/named/master/subscriptions/allotments.js';
+import { Availability } from '../../../../../src/ts/store/named/master/subscriptions/availability.js';
+import { WaitingLines } from '../../../../../src/ts/store/named/master/subscriptions/waiting_lines.js';
 import type { LeaseGroup } from '../../../../../src/ts/store/named/replicated/leases/lease_group.js';
 import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import type { QueueConnection } from '../../../../../src/ts/store_client/queues/connection/connection.js';
@@ -57,7 +60,7 @@ async function start(t: ExecutionContext, settings: NewQueueSettings = {}, waits
   const environment = { ...options.environment, after };
   const context = new QueueContext({ ...options, environment, wait_limits: { waits_max, wait_max_ms: 1_000 } });
   const rates = new SetRateLimits(context, store.queues.connection);
-  const watches = new Watches(context, rates);
+  const lines = new WaitingLines(context, new Availability(context, rates));
   const targetAt = (index: number) =>
     complete('QueueTarget', store.queues.connection.targetOf({ queue, index, group_id: 1 }));
   const target = targetAt(0);
@@ -67,7 +70,7 @@ async function start(t: ExecutionContext, settings: NewQueueSettings = {}, waits
     target,
     timers,
     rates,
-    watches,
+    lines,
     sendTo: (index: number) => run(callService(store, 'Send', targetAt(index), { messages: [message('a')] })),
     /** Makes the group of a partition wait for a token. */
     throttle: (index: number, wait_ms: number) =>
@@ -77,20 +80,20 @@ async function start(t: ExecutionContext, settings: NewQueueSettings = {}, waits
       const { group_id = 1, caller = new SingleCaller() } = fields;
       const reply: { available?: readonly number[] | undefined } = {};
       const request = complete('WatchRequest', { queue_ids, wait_ms: 1_000, ...fields });
-      void watches.watch({ ...target, group_id }, request, caller).then(({ available }) => {
+      void handleWatch(context, lines, { ...target, group_id }, request, caller).then(({ available }) => {
         reply.available = available;
       });
       return reply;
     },
-    /** Puts a subscription in line. `share` is set once it has left the line. */
+    /** Puts a subscription in line. `allotment` is set once it has left the line. */
     subscribe(credit = 1, per_key = 1) {
-      const waiter: { share?: Share | null; leave?: () => void } = {};
-      waiter.leave = watches.waitForShare(target, { credit, per_key }, clock.monotonic_ms(), (share) => {
-        waiter.share = share;
+      const waiter: { allotment?: Allotment | null; leave?: () => void } = {};
+      waiter.leave = lines.waitForAllotment(target, { credit, per_key }, clock.monotonic_ms(), (allotment) => {
+        waiter.allotment = allotment;
       });
       return waiter;
     },
-    changed: () => watches.changed(queue.queue_uid),
+    changed: () => lines.changed(queue.queue_uid),
   };
 }
 
@@ -104,13 +107,13 @@ test("a watch ends empty after its own time or the store's longest wait, whichev
 });
 
 test('a watch whose caller has gone leaves the line, and leaves no timer', async (t) => {
-  const { clock, timers, watches, watch } = await start(t);
+  const { clock, timers, lines, watch } = await start(t);
   const caller = new SingleCaller();
   watch({ caller });
-  t.is(watches.count, 1);
+  t.is(lines.count, 1);
   caller.leave();
   await clock.advance(0);
-  t.deepEqual([watches.count, timers.size], [0, 0]);
+  t.deepEqual([lines.count, timers.size], [0, 0]);
 });
 
 test('a watch that has ended leaves no callback on its connection', async (t) => {
@@ -126,10 +129,10 @@ test('a watch that has ended leaves no callback on its connection', async (t) =>
 });
 
 test('a watch may name queue 0 of a pub, and waits for a partition or a group that does not exist yet', async (t) => {
-  const { clock, watches, watch } = await start(t);
+  const { clock, lines, watch } = await start(t);
   const replies = [watch({ queue_ids: [0] }), watch({ group_id: 2 })];
   await clock.advance(100);
-  t.deepEqual([replies, watches.count], [[{}, {}], 2]);
+  t.deepEqual([replies, lines.count], [[{}, {}], 2]);
 });
 
 test('a deposed master tells no watch about its messages', async (t) => {
@@ -142,11 +145,11 @@ test('a deposed master tells no watch about its messages', async (t) => {
 });
 
 test('subscriptions leave a quarter of the places to watches', async (t) => {
-  const { watches, subscribe, watch } = await start(t);
+  const { lines, subscribe, watch } = await start(t);
   for (let count = 0; count < 3; count += 1) subscribe();
   like(t, t.throws(subscribe), { reason: 'overloaded' });
   watch();
-  t.is(watches.count, WAITS_MAX);
+  t.is(lines.count, WAITS_MAX);
 });
 
 test('a woken watch has the turn for a moment, and then the next one is woken', async (t) => {
@@ -174,24 +177,24 @@ test('of subscriptions that began at the same moment, the first one is served fi
   const [first, second] = [subscribe(), subscribe()];
   await send('a');
   changed();
-  t.deepEqual([first.share?.count, second.share], [1, undefined]);
+  t.deepEqual([first.allotment?.count, second.allotment], [1, undefined]);
 });
 
 test('a message that a subscription has failed to lease goes to the next one at once', async (t) => {
   const { send, subscribe } = await start(t);
   await send('a');
   const [first, second] = [subscribe(), subscribe()];
-  first.share?.end();
-  t.is(second.share?.count, 1);
+  first.allotment?.end();
+  t.is(second.allotment?.count, 1);
 });
 
-test('subscriptions share the messages, and the last one may use all of its credit', async (t) => {
+test('subscriptions divide the messages, and the last one may use all of its credit', async (t) => {
   const { send, subscribe, changed } = await start(t);
   const waiters = [subscribe(10), subscribe(10)];
   await send('a', 'b', 'c', 'd');
   changed();
   t.deepEqual(
-    waiters.map(({ share }) => share?.count),
+    waiters.map(({ allotment }) => allotment?.count),
     [2, 10],
   );
 });
@@ -201,14 +204,14 @@ test('a subscription that takes several messages of a key is not held to its par
   const [first] = [subscribe(10, 5), subscribe(10)];
   await send('a', 'b');
   changed();
-  t.is(first.share?.count, 10);
+  t.is(first.allotment?.count, 10);
 });
 
 test('a subscription of a rate-limited group waits for the commit of a send', async (t) => {
-  const { store, watches, subscribe } = await start(t, { rate_per_s: 10 });
+  const { store, lines, subscribe } = await start(t, { rate_per_s: 10 });
   const waiter = subscribe();
-  watches.sendProposed(store.partition('jobs'), 1);
-  t.is(waiter.share, undefined);
+  lines.sendProposed(store.partition('jobs'), 1);
+  t.is(waiter.allotment, undefined);
 });
 
 test('a change examines an empty partition once, however many subscriptions wait for it', async (t) => {
@@ -231,9 +234,9 @@ test('a subscription that waits for a token is served once that is due', async (
   const waiter = subscribe();
   throttle(0, 0);
   await clock.advance(99);
-  t.is(waiter.share, undefined);
+  t.is(waiter.allotment, undefined);
   await clock.advance(1);
-  t.is(waiter.share?.count, 1);
+  t.is(waiter.allotment?.count, 1);
 });
 
 test('a watch is woken by the first of its partitions that gets a token', async (t) => {
@@ -260,42 +263,42 @@ test('a line has one timer while it waits for a token, and none otherwise', asyn
 });
 
 test('a stopping replica keeps no timer for the turn of a watch', async (t) => {
-  const { clock, timers, watches, send, watch } = await start(t);
+  const { clock, timers, lines, send, watch } = await start(t);
   await send('a');
   watch();
-  watches.close();
+  lines.close();
   await clock.advance(0);
   t.is(timers.size, 0);
 });
 
 test('a queue is no longer checked once its last turn has ended', async (t) => {
-  const { clock, watches, send, watch } = await start(t);
+  const { clock, lines, send, watch } = await start(t);
   await send('a');
   watch();
   await clock.advance(TURN_MS);
   const checked: number[] = [];
-  watches.changed = (queue_uid) => void checked.push(queue_uid);
-  watches.recheck();
+  lines.changed = (queue_uid) => void checked.push(queue_uid);
+  lines.recheck();
   t.deepEqual(checked, []);
 });
 
 test('a partition or a group that does not exist has no messages', async (t) => {
-  const { target, watches, send } = await start(t);
+  const { target, lines, send } = await start(t);
   await send('a');
   const targets = [target, { ...target, group_id: 9 }, { ...target, queue_uid: 9 }];
   t.deepEqual(
-    targets.map((each) => watches.available(each)),
+    targets.map((each) => lines.availability.available(each)),
     [1, 0, 0],
   );
 });
 
 test("a tenant whose rate limit has ended is available before any tick, unless the group's limit holds", async (t) => {
-  const { store, clock, target, watches, send, receive, throttle } = await start(t, { tenant_rate_per_s: 1 });
+  const { store, clock, target, lines, send, receive, throttle } = await start(t, { tenant_rate_per_s: 1 });
   store.log.refuse('tick');
   await send(message('a', { tenant: 'acme' }), message('b', { tenant: 'acme' }));
   await receive();
   await clock.advance(1_100);
-  t.is(watches.availableNow(target), 1);
+  t.is(lines.availability.availableNow(target), 1);
   throttle(0, 100);
-  t.is(watches.availableNow(target), 0);
+  t.is(lines.availability.availableNow(target), 0);
 });

@@ -30,7 +30,7 @@ import { removeDeadLetters } from '../results/dead_letter_removal.js';
 import { messageNotFound } from '../results/reports.js';
 import type { StatusMethod } from '../results/status_methods.js';
 import type { ScheduleMethod } from '../schedules/service.js';
-import type { Watches } from '../subscriptions/waiting_lines.js';
+import type { WaitingLines } from '../subscriptions/waiting_lines.js';
 import type { TestingMethod } from '../testing/methods.js';
 import type { WorkflowMethod } from '../workflows/service.js';
 import type { CatalogMethod } from './catalog_methods.js';
@@ -73,7 +73,7 @@ type AdminMethod = Exclude<
 export function adminMethods(
   context: QueueContext,
   reader: RecordReader,
-  watches: Watches,
+  lines: WaitingLines,
 ): Pick<Handlers, AdminMethod> {
   return {
     ResetTime: (target, request) => resetTime(context, reader, target, request),
@@ -88,7 +88,7 @@ export function adminMethods(
         for (const group of config?.queue?.groups ?? []) group.resume_count = 0;
       const lacked_stable_keys = context.find(target)?.settings.stable_keys === false;
       await installPlaced(context, target, request);
-      if (lacked_stable_keys && context.find(target)?.settings.stable_keys) watches.interrupt(target);
+      if (lacked_stable_keys && context.find(target)?.settings.stable_keys) lines.interrupt(target);
       return {};
     },
     GetRoom(target, { groups }) {

@@ -38,7 +38,7 @@ import { identityOfSent } from '../identities.js';
 import type { ShareBalancer } from '../shares/balancer.js';
 import { NO_OUTBOX_ID, withOriginals, withOutboxRows } from '../sources/outbox_rows.js';
 import { checkDurableSource } from '../sources/source_check.js';
-import type { Watches } from '../subscriptions/waiting_lines.js';
+import type { WaitingLines } from '../subscriptions/waiting_lines.js';
 import { plainWork, workOf } from './send_throttle.js';
 
 const NO_DIGEST = new Uint8Array(0);
@@ -47,12 +47,12 @@ const TOO_LATE = `deliver_at_ms must be at most ${DELAY_MS_MAX} ms ahead`;
 /** The master's entry point for new messages. Every transport ends here. */
 export class Sending {
   readonly #context: QueueContext;
-  readonly #watches: Watches;
+  readonly #lines: WaitingLines;
   readonly #shares: ShareBalancer;
 
-  constructor(context: QueueContext, watches: Watches, shares: ShareBalancer) {
+  constructor(context: QueueContext, lines: WaitingLines, shares: ShareBalancer) {
     this.#context = context;
-    this.#watches = watches;
+    this.#lines = lines;
     this.#shares = shares;
   }
 
@@ -130,7 +130,7 @@ export class Sending {
     };
     const onProposed = (): void => {
       const due = prepared.reduce((count, { due_ms }) => count + Number(due_ms === 0), 0);
-      if (due > 0) this.#watches.sendProposed(partition, due, prepared);
+      if (due > 0) this.#lines.sendProposed(partition, due, prepared);
     };
     const stored = proposeSend(context, partition, command, onProposed).catch((error: unknown) => {
       if (command.source === '' && hasReason(error, 'queue_full'))

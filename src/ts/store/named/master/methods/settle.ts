@@ -11,19 +11,19 @@ import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import { backoffMs } from '../../replicated/leases/settle.js';
 import { proposeAckWithSends } from '../forwarding/waiting_send_methods.js';
 import { detailsOf } from '../results/settlement.js';
-import type { Watches } from '../subscriptions/waiting_lines.js';
+import type { WaitingLines } from '../subscriptions/waiting_lines.js';
 import { currentLeases } from './current_leases.js';
 
 /** The master's entry point for acks, nacks, extensions and releases. Every transport ends here. */
 export class Settling {
   readonly #context: QueueContext;
   readonly #reader: RecordReader;
-  readonly #watches: Watches;
+  readonly #lines: WaitingLines;
 
-  constructor(context: QueueContext, reader: RecordReader, watches: Watches) {
+  constructor(context: QueueContext, reader: RecordReader, lines: WaitingLines) {
     this.#context = context;
     this.#reader = reader;
-    this.#watches = watches;
+    this.#lines = lines;
   }
 
   /** Resolves once the settlement is durable. It throws if the request is invalid. */
@@ -95,7 +95,7 @@ export class Settling {
     const applying = this.#context.apply(target, 'settle', command);
     // An ack may free the keys or the slots for which other messages wait.
     const has_waiting = group.backlog_count + group.unsettled.ready.size + group.unsettled.blocked.size > 0;
-    if (action === SettleAction.ACK && has_waiting) this.#watches.expect(partition, group, ids.length);
+    if (action === SettleAction.ACK && has_waiting) this.#lines.expect(partition, group, ids.length);
     return applying.then((applied) => {
       onAnswered?.(applied);
       if (is_nack) {

@@ -5,21 +5,21 @@ import type { PubView } from '../../../config/queue_view.js';
 import { type QueueContext, targetOf } from '../../context.js';
 import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
 import type { Partition } from '../../replicated/leases/partition.js';
-import type { Watches } from '../subscriptions/waiting_lines.js';
+import type { Availability } from '../subscriptions/availability.js';
 import { cursorStats, groupStats } from './stats.js';
 
 /** Answers GetTotals. Every gateway asks every few seconds, so it only names the idle partitions that the caller knows. */
 export class Totals {
   readonly #context: QueueContext;
-  readonly #watches: Watches;
+  readonly #availability: Availability;
   /** The number of replies so far. */
   #revision = 0;
   /** The partitions whose counts only a command can change, each with the first reply that had those counts. */
   readonly #idle_since = new WeakMap<Partition, number>();
 
-  constructor(context: QueueContext, watches: Watches) {
+  constructor(context: QueueContext, availability: Availability) {
     this.#context = context;
-    this.#watches = watches;
+    this.#availability = availability;
   }
 
   /** Notes that a command has changed a partition. */
@@ -80,7 +80,7 @@ export class Totals {
     const { name, pub_id } = partition.queue;
     const pub = pubs.find((each) => each.pub_id === pub_id);
     const { wall_ms } = context.now(context.paxosGroupOf(partition));
-    const totals = leaseTotals(context, this.#watches, partition, pub ? nameOf(context, pub) : name, wall_ms);
+    const totals = leaseTotals(context, this.#availability, partition, pub ? nameOf(context, pub) : name, wall_ms);
     // Without a command, the files can rename a pub, a wait for memory can end, and one for a rate can begin or end.
     const has_rate = [...partition.groups.values()].some(({ settings }) => settings.rate_per_s > 0);
     const is_idle =
@@ -93,7 +93,7 @@ export class Totals {
 
 function leaseTotals(
   context: QueueContext,
-  watches: Watches,
+  availability: Availability,
   partition: Partition,
   queue: string,
   wall_ms: number,
@@ -103,7 +103,7 @@ function leaseTotals(
     const { group_id, name, paused } = group.entry;
     const workers = context.workers.count({ queue_uid, queue_id: partition.queue_id, group_id });
     const stats = { workers, ...groupStats(partition, group, wall_ms) };
-    const deliverable = stats.ready > 0 && watches.available(targetOf(partition, group_id)) > 0;
+    const deliverable = stats.ready > 0 && availability.available(targetOf(partition, group_id)) > 0;
     return { name, paused, deliverable, stats };
   });
   const has_moved = Boolean(context.state(context.paxosGroupOf(partition)).placements.find(targetOf(partition))?.epoch);

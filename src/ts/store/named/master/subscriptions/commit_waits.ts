@@ -1,8 +1,8 @@
 import type { NamedQueuesOptions } from '../../context.js';
 
-/** A commit has waited if the thread was idle for this long, and for this part of the commit's time. */
+/** A commit has waited if the thread was idle for this long, and for this fraction of the commit's time. */
 const IDLE_MS_MIN = 1.5;
-const IDLE_SHARE_MIN = 0.2;
+const IDLE_FRACTION_MIN = 0.2;
 /** A commit that has waited adds 1 to the score. Any other subtracts the penalty, so two in three must wait. */
 const PENALTY = 2;
 const SLOW_SCORE = 6;
@@ -33,7 +33,7 @@ export class CommitWaits {
   /** Records a commit that has just ended. The arguments are the monotonic time and `idle_ms` at its proposal. */
   record(began_ms: number, began_idle_ms: number): void {
     const took_ms = this.#clocks.environment.monotonic_ms() - began_ms;
-    const has_waited = this.idle_ms - began_idle_ms >= Math.max(IDLE_MS_MIN, took_ms * IDLE_SHARE_MIN);
+    const has_waited = this.idle_ms - began_idle_ms >= Math.max(IDLE_MS_MIN, took_ms * IDLE_FRACTION_MIN);
     this.#score = has_waited ? Math.min(SCORE_MAX, this.#score + 1) : Math.max(0, this.#score - PENALTY);
   }
 }

@@ -12,7 +12,7 @@ import type { LeaseWait } from '../methods/leasing.js';
 export interface PendingLease extends LeaseWait {
   readonly request_id: string;
   readonly digest: Uint8Array;
-  /** The credit that it holds. 0 if it only looks for the leases of an earlier attempt. */
+  /** The credit that it uses. 0 if it only looks up the leases of an earlier attempt. */
   readonly count: number;
   /** The subscription's limit at the proposal. */
   readonly limit: number;
@@ -43,7 +43,8 @@ export async function releasePending(
     }
   }
   if (!is_known || grants.length === 0) return is_known;
-  const [ids, leases] = [grants.map(({ id }) => id), grants.map(({ lease }) => lease)];
+  const ids = grants.map(({ id }) => id);
+  const leases = grants.map(({ lease }) => lease);
   const settlement = { action: SettleAction.RELEASE, ids, leases, unless_repeated: true, unstarted: true };
   return (await context.apply(target, 'settle', { settlement }).catch(ignoreFailure)) !== undefined;
 }

@@ -50,10 +50,10 @@ export class Repetitions {
     return since_ms < (this.#cancelled_ms.get(keyOf(target, request_id)) ?? since_ms);
   }
 
-  /** Makes the other attempts of a request return the leases that `holder` has got. */
-  wakeOthers(target: QueueTarget, request_id: string, holder: Attempt): void {
+  /** Makes the other attempts of a request return the leases that `owner` has got. */
+  wakeOthers(target: QueueTarget, request_id: string, owner: Attempt): void {
     if (request_id === '') return;
-    for (const attempt of this.of(target, request_id)) if (attempt !== holder) attempt.lookUp();
+    for (const attempt of this.of(target, request_id)) if (attempt !== owner) attempt.lookUp();
   }
 }
 

@@ -1,7 +1,11 @@
 /**
- * This folder holds the subscriptions: workers that wait at a partition's master with credit, which is the number of
+ * This folder has the subscriptions: workers that wait at a partition's master with credit, which is the number of
  * messages that they can start. The master leases for them in the same Paxos instance as the command that makes a
  * message ready (docs/internals/delivery.md#subscriptions). None of this is replicated.
+ *
+ * This file handles the requests. `subscription.ts` is the state machine of one subscription, and `line.ts` decides
+ * which waiting subscription or watch gets the next messages. `waiting_lines.ts` passes the events of commands to the
+ * lines.
  */
 import { tryPromise } from '../../../../common/promises/try_promise.js';
 import { ignoreFailure } from '../../../../errors.js';
@@ -23,7 +27,7 @@ import { type Leasing, requestDigest } from '../methods/leasing.js';
 import { CommitWaits } from './commit_waits.js';
 import { Repetitions } from './repetitions.js';
 import { type Recipient, Subscription, type SubscriptionTools } from './subscription.js';
-import type { Watches } from './waiting_lines.js';
+import type { WaitingLines } from './waiting_lines.js';
 
 /** How far a cancel can overtake the first attempt of its receive, which travels on another connection. */
 const OVERTAKING_MS_MAX = 10_000;
@@ -33,11 +37,11 @@ export class Subscriptions {
   readonly commits: CommitWaits;
   readonly #tools: SubscriptionTools;
 
-  constructor(context: QueueContext, watches: Watches, leasing: Leasing) {
+  constructor(context: QueueContext, lines: WaitingLines, leasing: Leasing) {
     this.commits = new CommitWaits(context.options);
     this.#tools = {
       context,
-      watches,
+      lines,
       leasing,
       repetitions: new Repetitions(),
       commits: this.commits,
@@ -58,7 +62,7 @@ export class Subscriptions {
     wait_ms_max: number,
   ): Promise<LeaseResponse> {
     checkRequest(request, wait_ms_max);
-    const { context, leasing, watches, repetitions } = this.#tools;
+    const { context, leasing, lines, repetitions } = this.#tools;
     const now_ms = context.options.environment.monotonic_ms();
     const { request_id } = request;
     const since_ms = now_ms - request.waited_ms - (request.is_first ? OVERTAKING_MS_MAX : 0);
@@ -73,7 +77,7 @@ export class Subscriptions {
     }
     if (reply === undefined) {
       const grant = () => leasing.grant(target, request, requestDigest(request.request_id), request.max, false);
-      const grants = waits ? [] : await tryPromise(grant).finally(() => watches.leaseFinished(target));
+      const grants = waits ? [] : await tryPromise(grant).finally(() => lines.leaseFinished(target));
       const wait = { waited_ms: 0, may_have_vanished: request.waited_ms >= 1 };
       reply = await leasing.reply(target, request, grants, caller, wait);
     }
@@ -81,8 +85,8 @@ export class Subscriptions {
       await this.#release(target, reply);
       throw cancelledError();
     }
-    reply.available = watches.availableNow(target);
-    reply.next_priority = watches.nextPriority(target);
+    reply.available = lines.availability.availableNow(target);
+    reply.next_priority = lines.availability.nextPriority(target);
     return reply;
   }
 
@@ -125,9 +129,12 @@ export class Subscriptions {
     });
   }
 
-  /** Gives back the leases of a caller that has gone or cancelled, unless a repetition of its request has returned them. */
+  /**
+   * Gives back the leases of a caller that has gone or cancelled, unless a repetition of its request has returned them.
+   */
   async #release(target: QueueTarget, { messages }: LeaseResponse): Promise<void> {
-    const [ids, leases] = [messages.map(({ id }) => id), messages.map(({ lease }) => lease)];
+    const ids = messages.map(({ id }) => id);
+    const leases = messages.map(({ lease }) => lease);
     const settlement = { action: SettleAction.RELEASE, ids, leases, unless_repeated: true };
     await this.#tools.context.apply(target, 'settle', { settlement }).catch(ignoreFailure);
   }

@@ -1,3 +1,4 @@
+import { assert } from '../../../../errors.js';
 import type { ReplicatedLog } from '../../../../paxos/replicated_log.js';
 
 /**
@@ -9,10 +10,10 @@ export class Supply {
   readonly #paxos_group: number;
   /** The messages that proposed commands may make ready, and for which no lease has been proposed. */
   #expected = 0;
-  /** `#expected` holds only while this is the last applied instance. Afterwards its messages may be available. */
+  /** `#expected` is valid only while this is the last applied instance. Afterwards its messages may be available. */
   #instance = 0;
   /** The messages that the lease commands in progress will take. */
-  #promised = 0;
+  #reserved = 0;
 
   constructor(log: Pick<ReplicatedLog, 'appliedThrough'>, paxos_group: number) {
     this.#log = log;
@@ -28,16 +29,17 @@ export class Supply {
   /** The messages that no lease has been proposed for. `available` is the group's number in the applied state. */
   free(available: number): number {
     this.#dropStale();
-    return Math.max(0, available - this.#promised) + this.#expected;
+    return Math.max(0, available - this.#reserved) + this.#expected;
   }
 
-  /** Reserves up to `count` messages. Returns the function to call once their lease command has finished. */
-  promise(count: number, available: number): () => void {
-    const unavailable = Math.max(0, count - Math.max(0, available - this.#promised));
+  /** Reserves `count` messages for a lease command. Returns the function to call once that command has finished. */
+  reserve(count: number, available: number): () => void {
+    const unavailable = Math.max(0, count - Math.max(0, available - this.#reserved));
     this.#expected = Math.max(0, this.#expected - unavailable);
-    this.#promised += count;
+    this.#reserved += count;
     return () => {
-      this.#promised -= count;
+      this.#reserved -= count;
+      assert(this.#reserved >= 0, 'a reservation ends once');
     };
   }
 
