@@ -1,7 +1,6 @@
 /** Runs a campaign: a range of seeds, spread over several worker processes. */
 import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import { optimizationOption } from '../../src/ts/ops/early_optimization.js';
 import type { SimulatorName } from './simulators.js';
 import type { Job, Report } from './worker.js';
 
@@ -13,6 +12,16 @@ export const SEED_TIMEOUT_MS = 10 * 60_000;
 
 /** A worker's functions run this many times as long as usual before V8 optimizes them. */
 const OPTIMIZATION_DELAY_FACTOR = 8;
+const INVOCATION_COUNT = { name: '--invocation-count-for-turbofan', usual: 3_000 };
+/**
+ * The option that says how long a function runs before it is optimized, and its default, by V8's major version. Other
+ * versions get no option, because Node.js refuses to start with one that it does not know.
+ */
+const OPTIMIZATION_OPTIONS: Readonly<Record<number, { readonly name: string; readonly usual: number }>> = {
+  11: { name: '--interrupt-budget', usual: 67_584 },
+  12: INVOCATION_COUNT,
+  13: INVOCATION_COUNT,
+};
 
 /** The seeds to run, and callbacks for their results. */
 export interface CampaignOptions {
@@ -147,7 +156,7 @@ class Campaign {
  * With the defaults, the threads of the compiler and the garbage collector use a quarter to half of the CPU time.
  */
 function workerFlags(): string[] {
-  const option = optimizationOption(process.versions.v8);
+  const option = OPTIMIZATION_OPTIONS[Number.parseInt(process.versions.v8, 10)];
   return [
     '--min-semi-space-size=64',
     '--max-semi-space-size=64',

@@ -7,7 +7,6 @@ import { PROCESS_ENVIRONMENT } from '../common/time/environment.js';
 import { every } from '../common/time/periodic.js';
 import type { ServerSettings } from '../config/server/server_conf.js';
 import { assert } from '../errors.js';
-import { EarlyOptimization, OPTIMIZATION_POLL_MS } from '../ops/early_optimization.js';
 import { PeriodicGc } from '../ops/periodic_gc.js';
 import { readValuePart, readValues } from '../paxos/storage/records.js';
 import type { Running, Serving } from '../replica/replica_server.js';
@@ -101,10 +100,8 @@ export class StoreServing implements Serving {
     members.serve(node);
     numbered.start();
     const periodic_gc = this.#createPeriodicGc();
-    const optimization = new EarlyOptimization();
     this.#timers = [
       ...(periodic_gc === null ? [] : [periodic_gc.start()]),
-      every(OPTIMIZATION_POLL_MS, () => optimization.poll(running.log.stats())),
       every(MEMBERS_WATCH_MS, () => members.watch(logger)),
       every(SPACE_WATCH_MS, () => this.#watchSpace(budget)),
     ];
