@@ -1,5 +1,5 @@
+import type { SpareBuffers } from '../common/gc/spare_buffers.js';
 import { assert } from '../errors.js';
-import type { SpareBuffers } from './spare_buffers.js';
 
 /** The initial capacity for a body. It doubles as needed. */
 const INITIAL_BYTES = 4 * 1024;

@@ -1,7 +1,8 @@
 /** Builds Add and AddMany request bodies from items that are already encoded. */
+
+import type { SpareBuffers } from '../common/gc/spare_buffers.js';
 import { FramedField, prefixBytes, writePrefix } from '../protocol/item_prefix.js';
 import { type AddRequest, type Addr, encode, type Init, type SequenceRun } from '../protocol/messages.js';
-import type { SpareBuffers } from '../rpc/spare_buffers.js';
 
 /** Identifies the queue that an Add is for. */
 export interface AddHead {

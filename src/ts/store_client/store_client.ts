@@ -1,5 +1,6 @@
 /** Typed calls to a store. The producer, the consumer and the command-line tools share this folder. */
 
+import { SpareBuffers } from '../common/gc/spare_buffers.js';
 import { formatAddress } from '../common/net/address.js';
 import { PhxError } from '../errors.js';
 import { WIRE_CURSOR_NONE } from '../protocol/limits.js';
@@ -19,7 +20,6 @@ import {
 import { RetCode, TransportResult } from '../protocol/ret_code.js';
 import type { RpcReply } from '../rpc/client/call.js';
 import { isWrongReplica, type MasterClient } from '../rpc/client/master_client.js';
-import { SpareBuffers } from '../rpc/spare_buffers.js';
 import {
   addBody,
   addManyBody,

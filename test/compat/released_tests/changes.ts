@@ -120,6 +120,7 @@ export const PATCHES: readonly Patch[] = [
  *   'clients/python/src/phxqueue/_http.py': 'clients/python/src/phxqueue/_net/http.py',
  */
 export const MOVES: Moves = {
+  'src/ts/common/throttling/buffer_collector.ts': 'src/ts/common/gc/buffer_collector.ts',
   'src/ts/gateway/api/backup_route.ts': 'src/ts/gateway/api/cluster/backup_route.ts',
   'src/ts/gateway/api/cluster_lists.ts': 'src/ts/gateway/api/cluster/cluster_lists.ts',
   'src/ts/gateway/api/json_body.ts': 'src/ts/gateway/api/encodings/json_body.ts',
@@ -145,6 +146,7 @@ export const MOVES: Moves = {
   'src/ts/gateway/http/paced_input.ts': 'src/ts/gateway/http/overload/paced_input.ts',
   'src/ts/gateway/http/send_backlog.ts': 'src/ts/gateway/http/overload/send_backlog.ts',
   'src/ts/gateway/http/unparsed_send.ts': 'src/ts/gateway/http/overload/unparsed_send.ts',
+  'src/ts/ops/periodic_gc.ts': 'src/ts/common/gc/periodic_gc.ts',
   'src/ts/postgres/clusters.ts': 'src/ts/postgres/follow_ups/clusters.ts',
   'src/ts/postgres/follow_ups.ts': 'src/ts/postgres/follow_ups/follow_ups.ts',
   'src/ts/postgres/handler_queries.ts': 'src/ts/postgres/legacy/handler_queries.ts',
@@ -155,6 +157,7 @@ export const MOVES: Moves = {
   'src/ts/postgres/queue_relay.ts': 'src/ts/postgres/relay/queue_relay.ts',
   'src/ts/postgres/relay_connection.ts': 'src/ts/postgres/relay/relay_connection.ts',
   'src/ts/postgres/sql_lexer.ts': 'src/ts/postgres/legacy/sql_lexer.ts',
+  'src/ts/rpc/spare_buffers.ts': 'src/ts/common/gc/spare_buffers.ts',
   'src/ts/sdk/body.ts': 'src/ts/sdk/formats/body.ts',
   'src/ts/sdk/clock.ts': 'src/ts/sdk/base/clock.ts',
   'src/ts/sdk/errors.ts': 'src/ts/sdk/base/errors.ts',

@@ -1,13 +1,13 @@
 import { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
+import { SpareBuffers } from '../../../src/ts/common/gc/spare_buffers.js';
 import { FairBudget } from '../../../src/ts/common/throttling/fair_budget.js';
 import { LARGE_REPLY_LIMITS, RPC_LIMITS_DEFAULT } from '../../../src/ts/rpc/limits.js';
 import { ByteBudget } from '../../../src/ts/rpc/server/byte_budget.js';
 import { Connection } from '../../../src/ts/rpc/server/connection.js';
 import { OVERLOAD, TOO_SLOW } from '../../../src/ts/rpc/server/refusals.js';
 import { type ArrivedRequest, RequestReader } from '../../../src/ts/rpc/server/request_reader.js';
-import { SpareBuffers } from '../../../src/ts/rpc/spare_buffers.js';
 import { like } from '../../support/like.js';
 
 const LIMIT_MS = 60_000;

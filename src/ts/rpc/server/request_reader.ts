@@ -1,6 +1,6 @@
+import type { SpareBuffers } from '../../common/gc/spare_buffers.js';
 import { ByteCollector } from '../byte_collector.js';
 import type { RpcLimits } from '../limits.js';
-import type { SpareBuffers } from '../spare_buffers.js';
 import type { ByteBudget } from './byte_budget.js';
 import type { Connection, ReplySlot } from './connection.js';
 import { HttpReader, type RequestListener } from './http/http_reader.js';

@@ -13,6 +13,7 @@
 import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
 import type { LogFields, Logger } from '../../common/diagnostics/logger.js';
 import { ThrottledLogger } from '../../common/diagnostics/throttled_logger.js';
+import { SpareBuffers } from '../../common/gc/spare_buffers.js';
 import { type Accepted, Listener } from '../../common/net/listener.js';
 import { readSocket } from '../../common/net/socket_reader.js';
 import type { TlsSettings } from '../../common/net/tls_settings.js';
@@ -25,7 +26,6 @@ import { type RpcService, rpcPath } from '../envelope.js';
 import { rpc_events } from '../events.js';
 import { LARGE_REPLY_LIMITS, RPC_LIMITS_DEFAULT, type RpcLimits } from '../limits.js';
 import { LINK_ACCEPTED, LINK_METHOD } from '../link_frames.js';
-import { SpareBuffers } from '../spare_buffers.js';
 import { CLIENT_METHODS, ORIGINAL_METHODS, warnOfPlainText } from './access.js';
 import { audited } from './audit.js';
 import { ByteBudget } from './byte_budget.js';

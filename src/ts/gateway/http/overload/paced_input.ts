@@ -23,7 +23,7 @@
  * The end of the input (the client's FIN) is queued like a read, so it never overtakes data.
  */
 import type { Socket } from 'node:net';
-import { countTraffic } from '../../../common/throttling/buffer_collector.js';
+import { countTraffic } from '../../../common/gc/buffer_collector.js';
 import type { TurnBudget } from '../../../common/throttling/turn_budget.js';
 import type { LoadShedder, WaitingInput } from './load_shedder.js';
 

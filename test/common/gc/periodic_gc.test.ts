@@ -2,8 +2,8 @@
 import { mock } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from 'ava';
-import { GC_HEAP_BYTES_MAX, PeriodicGc, type PeriodicGcOptions } from '../../src/ts/ops/periodic_gc.js';
-import { collect } from '../support/collector.js';
+import { GC_HEAP_BYTES_MAX, PeriodicGc, type PeriodicGcOptions } from '../../../src/ts/common/gc/periodic_gc.js';
+import { collect } from '../../support/collector.js';
 
 /**
  * Polls six times and returns the polls that started a collection. Without `between`, all polls run in one turn of the

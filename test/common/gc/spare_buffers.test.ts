@@ -1,5 +1,5 @@
 import test from 'ava';
-import { SpareBuffers } from '../../src/ts/rpc/spare_buffers.js';
+import { SpareBuffers } from '../../../src/ts/common/gc/spare_buffers.js';
 
 const KIB = 1024;
 

@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import test from 'ava';
 
-const MODULE = new URL('../../../src/ts/common/throttling/buffer_collector.js', import.meta.url);
+const MODULE = new URL('../../../src/ts/common/gc/buffer_collector.js', import.meta.url);
 const PROGRAM = `
   import { getHeapStatistics } from 'node:v8';
   import { countTraffic } from '${MODULE}';
