@@ -3,7 +3,7 @@ import test, { type ExecutionContext } from 'ava';
 import { sleep } from '../../src/ts/common/time/environment.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { QueueConnection } from '../../src/ts/store_client/queues/connection/connection.js';
-import { Readiness, type Wait } from '../../src/ts/store_client/queues/receiving/readiness.js';
+import { Readiness } from '../../src/ts/store_client/queues/receiving/readiness.js';
 import { TOPIC_ID } from '../store/requests.js';
 import { startVirtual } from '../support/virtual_store.js';
 
@@ -17,10 +17,10 @@ async function start(t: ExecutionContext) {
   const connection = new QueueConnection({ rpc: cluster.rpc, topology, environment: clock });
   const readiness = new Readiness(connection, { call }, target);
   t.teardown(() => readiness.close());
-  const nextPartition = async (worker?: Wait['worker']) => {
+  const nextPartition = async () => {
     const since_ms = clock.monotonic_ms();
     const wait = { max: 10, per_key: 1, signal: undefined, joins_partitions: false, asks_again: true };
-    return (await run(readiness.next({ since_ms, until_ms: since_ms + 1_000, worker, ...wait })))?.[0]?.index;
+    return (await run(readiness.next({ since_ms, until_ms: since_ms + 1_000, ...wait })))?.[0]?.index;
   };
   return { readiness, nextPartition };
 }
@@ -30,12 +30,4 @@ test("a partition's urgent remainder comes before the share of a less urgent one
   t.is(await nextPartition(), 0);
   readiness.reportReply(0, decode('LeaseResponse', encode('LeaseResponse', { available: 5, next_priority: 9 })));
   t.is(await nextPartition(), 0);
-});
-
-test('a worker whose channels have had its share gets the rest if the other worker does not return', async (t) => {
-  const { readiness, nextPartition } = await start(t);
-  const worker = { name: 'w', is_shared: false };
-  t.is(await nextPartition(), 0);
-  readiness.expectBurst(worker, 10);
-  t.is(await nextPartition(worker), 1);
 });

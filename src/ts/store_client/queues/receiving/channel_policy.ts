@@ -39,11 +39,6 @@ export class ChannelPolicy {
     return Math.max(0, Math.ceil(this.#open_at_ms - this.#environment.monotonic_ms()));
   }
 
-  /** The number of messages that the worker has got in the current interval, which is as long as a burst. */
-  get recent_messages(): number {
-    return this.#environment.monotonic_ms() < this.#interval_end_ms ? this.#messages : 0;
-  }
-
   /** Records a delivery, and returns whether channels suit the traffic. */
   noteDelivery(count: number, has_backlog: boolean): boolean {
     const now_ms = this.#environment.monotonic_ms();

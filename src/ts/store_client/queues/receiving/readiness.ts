@@ -15,10 +15,8 @@ import { RetCode } from '../../../protocol/ret_code.js';
 import type { RpcClient } from '../../../rpc/client/client.js';
 import type { GroupOfQueue } from '../catalog/catalog_client.js';
 import type { QueueConnection } from '../connection/connection.js';
-import { ChannelShares } from './channel_shares.js';
 import { CreditSplit, type Portion, type Ready } from './credit_split.js';
 import { IdleReceives } from './idle_receives.js';
-import type { WorkerName } from './worker_reporter.js';
 
 /** The duration of one watch, and the extra time after which an unanswered one counts as failed. */
 const WATCH_MS = 30_000;
@@ -46,7 +44,6 @@ export interface Wait {
   readonly master_wait_ms?: number | undefined;
   /** See `ReceiveOptions.joins_partitions`. */
   readonly joins_partitions: boolean;
-  readonly worker?: WorkerName | undefined;
 }
 
 interface Report extends Ready {
@@ -76,7 +73,6 @@ export class Readiness {
   readonly #available = new Map<number, Report>();
   readonly #waiters: Waiter[] = [];
   readonly #idle: IdleReceives;
-  readonly #channel_shares: ChannelShares;
   /** The idle workers that each replica's watch has announced, by "ip:port". Has '' while `#reportSoon` waits. */
   readonly #watching = new Map<string, number>();
   /** Whether the latest watch with messages has reported a share. */
@@ -96,7 +92,6 @@ export class Readiness {
     this.#connection = connection;
     this.split = new CreditSplit(connection.environment);
     this.#idle = new IdleReceives(connection.environment, this.#waiters);
-    this.#channel_shares = new ChannelShares(connection.environment);
     this.#rpc = rpc;
     this.#target = target;
   }
@@ -165,8 +160,7 @@ export class Readiness {
   }
 
   /** Makes the next receives watch as idle workers, so that they get only their shares of a burst. */
-  expectBurst(worker: WorkerName | undefined, taken: number): void {
-    if (worker !== undefined) this.#channel_shares.record(worker, taken);
+  expectBurst(): void {
     this.#latest = undefined;
     this.#idle.noteBurst();
   }
@@ -186,7 +180,7 @@ export class Readiness {
   #dispatch(): void {
     // The receives that this call wakes get their shares now, so nothing is kept for them.
     const { returning, count: idle } = this.#idle;
-    while (this.#waiters.length > 0) {
+    for (let waiter = this.#waiters[0]; waiter !== undefined; waiter = this.#waiters[0]) {
       const first = mostUrgent(this.#available);
       if (first === undefined) {
         this.#watchAll();
@@ -194,12 +188,6 @@ export class Readiness {
       }
       if (this.#isRefreshDue()) this.#watchAll();
       const workers = idle > 0 ? this.#waiters.length + returning : 1;
-      const waiter = this.#waiters.find((each) => this.#creditOf(each, workers) > 0);
-      if (waiter === undefined) {
-        // These workers have had their shares, but the others may not return for theirs.
-        this.#channel_shares.forgetSoon(() => this.#dispatch());
-        return;
-      }
       const credit = this.#creditOf(waiter, workers);
       // The other partitions belong to the receives that wait behind this one.
       const portions =
@@ -214,7 +202,7 @@ export class Readiness {
   }
 
   /** Holds a receive to an even share among `workers` of the messages that this client may lease. */
-  #creditOf({ max, per_key, asks_again, worker }: Waiter, workers: number): number {
+  #creditOf({ max, per_key, asks_again }: Waiter, workers: number): number {
     let [total, is_shared] = [0, workers > 1];
     for (const { available, is_share } of this.#available.values()) {
       total += available;
@@ -222,7 +210,7 @@ export class Readiness {
     }
     // The counts leave out the later messages of a key, so a worker that takes those too is not held to its share.
     if (!is_shared || per_key > 1) return max;
-    return Math.min(max, Math.ceil(total / workers), this.#channel_shares.remainder(worker, total, workers));
+    return Math.min(max, Math.ceil(total / workers));
   }
 
   /** Returns the number of messages to expect. A partition that has further ones goes to the end of the line. */

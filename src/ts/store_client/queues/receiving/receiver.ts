@@ -239,7 +239,7 @@ export class Receiver {
     const now_ms = this.#connection.environment.monotonic_ms();
     const since_ms = options.has_waited === true ? now_ms - CONFIRMED_WAIT_MS : now_ms;
     const [until_ms, asks_again] = [now_ms + wait_ms, worker?.is_shared === false];
-    const wait = { max, per_key, since_ms, until_ms, asks_again, signal, master_wait_ms, joins_partitions, worker };
+    const wait = { max, per_key, since_ms, until_ms, asks_again, signal, master_wait_ms, joins_partitions };
     return this.#catalog.withGroup(name, group, options, async (target) => {
       options.checkQueue?.(target.queue);
       this.#connection.checkReachable(target.queue);
@@ -277,9 +277,9 @@ export class Receiver {
     return true;
   }
 
-  /** Records that a worker's channels have closed. They may have `taken` a part of a burst, and left the rest. */
-  noteClosedChannels(target: GroupOfQueue, worker: WorkerName | undefined, taken: number): void {
-    if (target.queue.partitions.length > 1) this.#readinessOf(target).expectBurst(worker, taken);
+  /** Records that a worker's channels have closed. They may have taken a part of a burst, and left the rest. */
+  noteClosedChannels(target: GroupOfQueue): void {
+    if (target.queue.partitions.length > 1) this.#readinessOf(target).expectBurst();
   }
 
   /**

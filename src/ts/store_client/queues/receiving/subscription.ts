@@ -303,7 +303,7 @@ export class Subscription {
     this.#channels = channels;
     this.#wake = advance;
     await channels.run();
-    this.#receiver.noteClosedChannels(target, worker, this.#policy.recent_messages);
+    this.#receiver.noteClosedChannels(target);
     this.#wake = ignore;
     this.#policy.reset();
     if (receives !== undefined) receives.active -= 1;

@@ -170,8 +170,10 @@ for (const [partitions, with_channels, gateways, burst] of [
       t.is(sum(counts), burst);
 
       // Each of several partitions may round a share up, also without channels.
-      const share_max = burst / 6 + (partitions === 1 ? 0 : 3);
-      t.true(Math.max(...counts) <= share_max, `the workers got ${counts} in round ${round}`);
+      const rounding = partitions === 1 ? 0 : 3;
+      // A worker whose channels close during the burst joins its gateway's watch, and may get a second allotment there.
+      const allotments = with_channels === 1 ? 2 : 1;
+      t.true(Math.max(...counts) <= allotments * (burst / 6) + rounding, `the workers got ${counts} in round ${round}`);
     }
     t.true(has_used_channels);
   });
