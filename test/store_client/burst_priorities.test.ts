@@ -1,4 +1,4 @@
-/** Priorities and shares hold while a gateway shares a burst with others. */
+/** Priorities still count while several gateways divide a burst. */
 import test, { type ExecutionContext } from 'ava';
 import { sleep } from '../../src/ts/common/time/environment.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
@@ -25,7 +25,7 @@ async function start(t: ExecutionContext) {
   return { readiness, nextPartition };
 }
 
-test("a partition's urgent remainder comes before the share of a less urgent one", async (t) => {
+test("a partition's urgent remainder comes before the allotment of a less urgent one", async (t) => {
   const { readiness, nextPartition } = await start(t);
   t.is(await nextPartition(), 0);
   readiness.reportReply(0, decode('LeaseResponse', encode('LeaseResponse', { available: 5, next_priority: 9 })));

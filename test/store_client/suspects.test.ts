@@ -1,7 +1,7 @@
 /** Workers that crash, in virtual time. */
 import test, { type ExecutionContext } from 'ava';
 import { sleep } from '../../src/ts/common/time/environment.js';
-import type { ReceiveOptions } from '../../src/ts/store_client/queues/receiving/receiver.js';
+import type { ReceiveOptions } from '../../src/ts/store_client/queues/receiving/receive_options.js';
 import { like } from '../support/like.js';
 import { startVirtual } from '../support/virtual_store.js';
 

@@ -5,7 +5,7 @@ import type { Call } from '../../../src/ts/gateway/api/route.js';
 import { ROUTES } from '../../../src/ts/gateway/api/routes.js';
 import { gzip } from '../../../src/ts/protocol/compression.js';
 import { BATCH_BYTES_MAX } from '../../../src/ts/protocol/queues/limits.js';
-import type { Message } from '../../../src/ts/store_client/queues/receiving/receiver.js';
+import type { Message } from '../../../src/ts/store_client/queues/receiving/received_messages.js';
 import { like } from '../../support/like.js';
 
 const MIB = 1024 * 1024;

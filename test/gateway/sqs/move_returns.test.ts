@@ -2,7 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { MoveReturns } from '../../../src/ts/gateway/sqs/move_returns.js';
 import { formatMessageId } from '../../../src/ts/protocol/queues/ids.js';
-import type { ReceivedMessage } from '../../../src/ts/store_client/queues/receiving/receiver.js';
+import type { ReceivedMessage } from '../../../src/ts/store_client/queues/receiving/received_messages.js';
 import { startVirtual } from '../../support/virtual_store.js';
 
 /** Offers a workflow that has failed in the queue `failed_in` for a return to "orders". */

@@ -1,6 +1,7 @@
 /** The program of a worker, and the recorded operations on leases. */
 
-import type { NewLeases, ReceiveOptions } from '../../../src/ts/store_client/queues/receiving/receiver.js';
+import type { ReceiveOptions } from '../../../src/ts/store_client/queues/receiving/receive_options.js';
+import type { NewLeases } from '../../../src/ts/store_client/queues/receiving/received_messages.js';
 import { outOfOrderError } from '../../../src/ts/store_client/queues/settling/ack_sends.js';
 import type { NackOptions } from '../../../src/ts/store_client/queues/settling/settler.js';
 import type { Client } from './clients.js';

@@ -5,7 +5,7 @@
 import { formatMessageId } from '../../../src/ts/protocol/queues/ids.js';
 import type { Partition } from '../../../src/ts/store/named/replicated/leases/partition.js';
 import type { MessageStatus } from '../../../src/ts/store_client/queues/inspecting/message_pages.js';
-import type { Message, ReceivedMessage } from '../../../src/ts/store_client/queues/receiving/receiver.js';
+import type { Message, ReceivedMessage } from '../../../src/ts/store_client/queues/receiving/received_messages.js';
 import { type History, NEVER } from './history.js';
 import { groupBy } from './lease_rules.js';
 

@@ -3,7 +3,7 @@
  * and their own retries, its groups have a `concurrency`, and operators abort messages. control_rules.ts judges them.
  */
 import { ResultNote } from '../../../src/ts/protocol/queues/methods.js';
-import type { ReceivedMessage } from '../../../src/ts/store_client/queues/receiving/receiver.js';
+import type { ReceivedMessage } from '../../../src/ts/store_client/queues/receiving/received_messages.js';
 import type { OutgoingMessage } from '../../../src/ts/store_client/queues/sending/sender.js';
 import type { Random } from '../../support/random.js';
 import { type Client, type Clients, unlessPassing } from './clients.js';

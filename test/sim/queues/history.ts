@@ -7,7 +7,7 @@ import type { QueueEntry, SettleRequest } from '../../../src/ts/protocol/message
 import { formatMessageId } from '../../../src/ts/protocol/queues/ids.js';
 import { DEFAULT_PRIORITY } from '../../../src/ts/protocol/queues/limits.js';
 import { keysOf } from '../../../src/ts/store_client/queues/receiving/delivery_keys.js';
-import type { Message, ReceivedMessage } from '../../../src/ts/store_client/queues/receiving/receiver.js';
+import type { Message, ReceivedMessage } from '../../../src/ts/store_client/queues/receiving/received_messages.js';
 import type { OutgoingMessage } from '../../../src/ts/store_client/queues/sending/sender.js';
 import type { Counts } from '../replica/scenario.js';
 import type { World } from '../replica/world.js';

@@ -6,8 +6,8 @@
 import { nextRequestId } from '../../../src/ts/common/stream/stream_versions.js';
 import type { QueueTarget } from '../../../src/ts/protocol/messages.js';
 import type { OwnStore } from '../../../src/ts/store_client/queues/connection/direct_calls.js';
-import { type ReceivedMessage, readLeases } from '../../../src/ts/store_client/queues/receiving/receiver.js';
-import type { Delivery } from '../../../src/ts/store_client/queues/receiving/subscription.js';
+import type { Delivery } from '../../../src/ts/store_client/queues/receiving/received_messages.js';
+import { type ReceivedMessage, readLeases } from '../../../src/ts/store_client/queues/receiving/received_messages.js';
 import { WorkerChannels } from './channels.js';
 import type { Client, Clients } from './clients.js';
 import { handle } from './consumers.js';

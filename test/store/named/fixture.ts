@@ -1,7 +1,8 @@
 /** An in-process store with a client of named queues. */
 import type { ExecutionContext } from 'ava';
 import { QueueClient } from '../../../src/ts/store_client/queues/queue_client.js';
-import type { ReceivedMessage, ReceiveOptions } from '../../../src/ts/store_client/queues/receiving/receiver.js';
+import type { ReceiveOptions } from '../../../src/ts/store_client/queues/receiving/receive_options.js';
+import type { ReceivedMessage } from '../../../src/ts/store_client/queues/receiving/received_messages.js';
 import type { OutgoingMessage } from '../../../src/ts/store_client/queues/sending/sender.js';
 import { STORE_ID, TOPIC_ID } from '../requests.js';
 import { StoreCluster, type StoreClusterOptions } from '../store_fixture.js';

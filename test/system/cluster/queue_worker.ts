@@ -6,7 +6,7 @@ import type { QueueError } from '../../../src/ts/protocol/queues/errors.js';
 import { parseReceipt } from '../../../src/ts/protocol/queues/ids.js';
 import type { Topology } from '../../../src/ts/store_client/queues/connection/connection.js';
 import { QueueClient } from '../../../src/ts/store_client/queues/queue_client.js';
-import type { ReceivedMessage } from '../../../src/ts/store_client/queues/receiving/receiver.js';
+import type { ReceivedMessage } from '../../../src/ts/store_client/queues/receiving/received_messages.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { type Delivery, Journal, type JournalRecord } from './queue_journal.js';
 

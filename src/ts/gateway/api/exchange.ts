@@ -4,7 +4,7 @@ import type { QueueEntry } from '../../protocol/messages.js';
 import { ASSUMED_AGE_MS } from '../../protocol/queues/change_stamp.js';
 import type { Change } from '../../store_client/queues/admin/change.js';
 import { TIMEOUT_MS, type WaitingCaller } from '../../store_client/queues/connection/connection.js';
-import type { NewLeases } from '../../store_client/queues/receiving/receiver.js';
+import type { NewLeases } from '../../store_client/queues/receiving/received_messages.js';
 import { ApiError, overloaded } from './problem.js';
 import type { AdmittedSend, SendAdmission } from './sending/send_admission.js';
 import type { Traffic } from './traffic.js';

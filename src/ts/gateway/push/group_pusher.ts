@@ -6,7 +6,7 @@ import { errorMessage } from '../../errors.js';
 import type { PushAssignment, PushReport, PushSettings } from '../../protocol/messages.js';
 import { hasReason } from '../../protocol/queues/errors.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
-import type { ReceivedMessage } from '../../store_client/queues/receiving/receiver.js';
+import type { ReceivedMessage } from '../../store_client/queues/receiving/received_messages.js';
 import type { AddressFilter } from './address_filter.js';
 import { Prefetch } from './prefetch.js';
 import { type Load, PUSH_LEASE_MS, type PushLease, PushLeases } from './push_leases.js';

@@ -1,7 +1,7 @@
 import { hasReason } from '../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
-import type { ReceivedMessage } from '../../store_client/queues/receiving/receiver.js';
+import type { ReceivedMessage } from '../../store_client/queues/receiving/received_messages.js';
 import type { NackOptions, ReleaseOptions } from '../../store_client/queues/settling/settler.js';
 
 /** The duration of a lease. It is short and renewed, so that the messages of a gateway that dies return soon. */

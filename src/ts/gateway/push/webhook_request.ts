@@ -6,7 +6,7 @@ import { packageVersion } from '../../common/version.js';
 import type { PushAssignment, PushSettings } from '../../protocol/messages.js';
 import { replacedSecretsOf, signingKeyOf } from '../../protocol/queues/push.js';
 import { type KeyedMessage, keysOf } from '../../store_client/queues/receiving/delivery_keys.js';
-import type { ReceivedMessage } from '../../store_client/queues/receiving/receiver.js';
+import type { ReceivedMessage } from '../../store_client/queues/receiving/received_messages.js';
 
 /** The parts of a message that a request depends on. */
 export type PushedMessage = Pick<ReceivedMessage, 'id' | 'key' | 'body' | 'attempt' | 'first_received_at_ms'> &

@@ -6,7 +6,7 @@ import type { MessageOrigin, QueueEntry } from '../../protocol/messages.js';
 import { parseMessageId } from '../../protocol/queues/ids.js';
 import { isFifo } from '../../protocol/queues/settings.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
-import type { ReceivedMessage } from '../../store_client/queues/receiving/receiver.js';
+import type { ReceivedMessage } from '../../store_client/queues/receiving/received_messages.js';
 
 /** The messages of one task that would lose something as new messages. */
 export class MoveReturns {

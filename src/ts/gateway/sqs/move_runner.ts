@@ -9,7 +9,7 @@ import { errorMessage } from '../../errors.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import { forwardedCopy } from '../../protocol/queues/message.js';
-import type { ReceivedMessage } from '../../store_client/queues/receiving/receiver.js';
+import type { ReceivedMessage } from '../../store_client/queues/receiving/received_messages.js';
 import type { Caller } from '../api/operation.js';
 import { requireRight } from '../api/operation.js';
 import { problemOf } from '../api/problem.js';

@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import type { MessageHeader } from '../../protocol/messages.js';
 import { isFifo } from '../../protocol/queues/settings.js';
-import type { ReceivedMessage } from '../../store_client/queues/receiving/receiver.js';
+import type { ReceivedMessage } from '../../store_client/queues/receiving/received_messages.js';
 import { type ReceiveInput, receiveMessages } from '../api/receiving/receive.js';
 import { Type } from '../api/schema.js';
 import { type Action, queueAction, type SqsCall, type Structure } from './action.js';

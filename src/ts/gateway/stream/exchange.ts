@@ -3,7 +3,7 @@ import { PAYLOADS } from '../../common/stream/stream_payloads.js';
 import type { FramePart, StreamVersion } from '../../common/stream/stream_versions.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { checkSameQueue } from '../../protocol/queues/change_stamp.js';
-import type { NewLeases } from '../../store_client/queues/receiving/receiver.js';
+import type { NewLeases } from '../../store_client/queues/receiving/received_messages.js';
 import { type AttemptTimes, Exchange } from '../api/exchange.js';
 import type { ReceiveInput } from '../api/receiving/receive.js';
 import type { Call } from '../api/route.js';

@@ -1,6 +1,22 @@
-/** The stream's side of a subscription. It is admitted once, like a receive, and then writes a reply for each delivery. */
+/**
+ * The stream's side of a subscription. A SUBSCRIBE is admitted once, like a receive, and then runs a `Subscription` of the
+ * store client. Each delivery is encoded, and written as a reply of its own. Once it has left, the caller's rights and
+ * limits are checked again, and the subscription resumes. So at most one delivery is on its way at a time.
+ *
+ * | State      | Event                                                             | Next state                    |
+ * |------------|-------------------------------------------------------------------|-------------------------------|
+ * | admitting  | A CREDIT arrives                                                  | admitting, with its limit     |
+ * |            | The route calls `run`                                             | subscribed                    |
+ * | subscribed | A delivery has been written, and the checks pass                  | subscribed                    |
+ * |            | A delivery cannot be encoded, or a check fails                    | failed                        |
+ * |            | The `Subscription` ends, for example after CANCEL or a lost write | (end) with messages, or empty |
+ * | failed     | The interrupted `Subscription` ends                               | (end) with messages, or error |
+ *
+ * The last reply has the messages of a last delivery even after a failure, because an error would leave them leased.
+ */
 import { FrameKind } from '../../common/stream/stream_frames.js';
-import type { Delivery, Subscription } from '../../store_client/queues/receiving/subscription.js';
+import type { Delivery } from '../../store_client/queues/receiving/received_messages.js';
+import type { Subscription } from '../../store_client/queues/receiving/subscription.js';
 import { invalidField } from '../api/problem.js';
 import { receivedReply } from '../api/receiving/lease_routes.js';
 import { admitReceive, readMessages } from '../api/receiving/receive.js';
@@ -11,19 +27,20 @@ import { HandleReply, recordsReply } from './records.js';
 /** Writes a reply after which the subscription continues. */
 export type WriteDelivery = (exchange: StreamExchange, answer: Answer) => void;
 
+type State =
+  | { readonly name: 'admitting'; readonly limit: number }
+  | { readonly name: 'subscribed'; readonly subscription: Subscription }
+  | { readonly name: 'failed'; readonly error: unknown };
+
 /** One SUBSCRIBE, from its call to its last reply. */
 export class StreamSubscription implements SubscribeHandler {
   readonly #calls: StreamCalls;
   readonly #write: WriteDelivery | undefined;
-  #subscription: Subscription | undefined;
-  /** A CREDIT may arrive before the call has been admitted. */
-  #early_limit = 0;
+  #state: State = { name: 'admitting', limit: 0 };
   /** The handle that an earlier reply has described. */
   #known_handle: number | undefined;
   /** The delivery that is being encoded. The last reply must not overtake it. */
   #encoding: Promise<void> | undefined;
-  /** What has ended the subscription between two deliveries. */
-  #failure: { readonly error: unknown } | undefined;
 
   /** Without `write`, as in version 1 of the stream, the first delivery is the last. */
   constructor(calls: StreamCalls, write: WriteDelivery | undefined) {
@@ -32,12 +49,13 @@ export class StreamSubscription implements SubscribeHandler {
   }
 
   raise(limit: number): void {
-    if (this.#subscription === undefined) this.#early_limit = Math.max(this.#early_limit, limit);
-    else this.#subscription.raise(limit);
+    const state = this.#state;
+    if (state.name === 'subscribed') state.subscription.raise(limit);
+    else if (state.name === 'admitting' && limit > state.limit) this.#state = { name: 'admitting', limit };
   }
 
   acceptChannels(count: number): void {
-    this.#subscription?.acceptChannels(count);
+    if (this.#state.name === 'subscribed') this.#state.subscription.acceptChannels(count);
   }
 
   async run(call: SubscribeCall): Promise<unknown> {
@@ -60,19 +78,24 @@ export class StreamSubscription implements SubscribeHandler {
       // Release 0.5.0 of the SDK would get such deliveries in the ordinary form, which is slower.
       joins_partitions: exchange.part.kind === FrameKind.SUBSCRIBE || exchange.part.reads_partitions === true,
     });
-    this.#subscription = subscription;
-    subscription.raise(this.#early_limit);
+    this.#admit(subscription);
     const { signal } = exchange;
     if (signal.aborted) subscription.interrupt();
     else signal.addEventListener('abort', () => subscription.interrupt());
     const last = await exchange.whileWaiting(params.queue, () => subscription.run()).finally(() => this.#encoding);
     if (last !== undefined) return this.#resultOf(call, last);
-    if (this.#failure !== undefined) throw this.#failure.error;
+    if (this.#state.name === 'failed') throw this.#state.error;
     // Messages that were leased before a revocation still go out, because an error would leave them leased.
     if (subscription.is_waiting) caller.checkKey();
     return receivedReply(call, []);
   }
 
+  #admit(subscription: Subscription): void {
+    if (this.#state.name === 'admitting') subscription.raise(this.#state.limit);
+    this.#state = { name: 'subscribed', subscription };
+  }
+
+  /** Writes a delivery that is not the last, in an exchange of its own. */
   #deliver(subscribe: SubscribeCall, delivery: Delivery): void {
     const exchange = this.#calls.begin(subscribe.exchange.part);
     const write = (answer: Answer): void => {
@@ -122,14 +145,16 @@ export class StreamSubscription implements SubscribeHandler {
       traffic.checkCapacity();
       exchange.checkReplyQuota();
       guard.readmit(caller);
-      this.#subscription?.resume(count);
+      if (this.#state.name === 'subscribed') this.#state.subscription.resume(count);
     } catch (error) {
       this.#fail(error);
     }
   }
 
   #fail(error: unknown): void {
-    this.#failure ??= { error };
-    this.#subscription?.interrupt();
+    if (this.#state.name !== 'subscribed') return;
+    const { subscription } = this.#state;
+    this.#state = { name: 'failed', error };
+    subscription.interrupt();
   }
 }

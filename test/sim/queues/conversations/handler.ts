@@ -1,7 +1,7 @@
 /** The handler of the simulated conversations. It uses each command of workflows that feature level 5 has added. */
 import { decode, type JournalEntry, type StepResponse } from '../../../../src/ts/protocol/messages.js';
 import { EntryKind, entryValue } from '../../../../src/ts/protocol/queues/workflows.js';
-import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiving/receiver.js';
+import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiving/received_messages.js';
 import type { JournalWrite, StepFailure } from '../../../../src/ts/store_client/queues/workflows/workflow_client.js';
 import { Random } from '../../../support/random.js';
 import type { Process } from '../workflows/handler.js';

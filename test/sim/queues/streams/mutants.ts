@@ -2,7 +2,7 @@ import type { PlantedMutant } from '../../../support/mutants.js';
 
 const SUBSCRIPTION = 'store/named/master/subscriptions/subscription.js';
 
-/** The bugs in overlapping leases and channels that the simulator must find. */
+/** The bugs in overlapping leases, channels, credit and request ids that the simulator must find. */
 export const STREAM_MUTANTS: readonly PlantedMutant[] = [
   {
     name: 'a channel keeps the leases that it cannot deliver',
@@ -10,8 +10,33 @@ export const STREAM_MUTANTS: readonly PlantedMutant[] = [
     changes: [
       {
         file: 'store_client/queues/receiving/channels.js',
-        from: 'this.#host.receiver.release(leases)',
+        from: 'this.#host.calls.release(leases)',
         to: 'Promise.resolve()',
+      },
+    ],
+  },
+  {
+    name: 'a channel takes credit that the others have reserved',
+    violation: /assertion failed: channels reserve no more than the credit/,
+    changes: [
+      { file: 'store_client/queues/receiving/channels.js', from: 'Math.min(even_part, unreserved)', to: 'even_part' },
+    ],
+  },
+  {
+    name: 'a channel delivers while another delivery is being written',
+    violation: /assertion failed: a delivery begins after the previous one has been written/,
+    changes: [
+      { file: 'store_client/queues/receiving/channels.js', from: 'is_wanted && credit.is_writing', to: 'false' },
+    ],
+  },
+  {
+    name: "a gateway's receives all use the subscription's first request id",
+    violation: /assertion failed: a delivery has the next request id of its series/,
+    changes: [
+      {
+        file: 'store_client/queues/receiving/subscription.js',
+        from: 'request_id: this.#ids.next,\n            repeated',
+        to: 'request_id: this.#options.request_id,\n            repeated',
       },
     ],
   },

@@ -1,6 +1,6 @@
 /** The handler of the simulated workflows. It repeats recorded steps and divides spawns at random, as a client may. */
 
-import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiving/receiver.js';
+import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiving/received_messages.js';
 import type { ChildPage } from '../../../../src/ts/store_client/queues/workflows/workflow_client.js';
 import type { Random } from '../../../support/random.js';
 import type { Client } from '../clients.js';

@@ -4,7 +4,7 @@
  */
 import { ResultNote } from '../../../../src/ts/protocol/queues/methods.js';
 import { StepKind } from '../../../../src/ts/protocol/queues/workflows.js';
-import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiving/receiver.js';
+import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiving/received_messages.js';
 import type { ChildPage } from '../../../../src/ts/store_client/queues/workflows/workflow_client.js';
 import { NEVER } from '../history.js';
 import { FIRST_STEP, type Job, type Place, SIGNAL, type WaitStep } from './trees.js';

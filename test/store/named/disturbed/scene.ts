@@ -3,7 +3,7 @@ import { sleep } from '../../../../src/ts/common/time/environment.js';
 import type { QueueEntry } from '../../../../src/ts/protocol/messages.js';
 import { hasReason, QueueError } from '../../../../src/ts/protocol/queues/errors.js';
 import type { CallOptions } from '../../../../src/ts/store_client/queues/connection/connection.js';
-import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiving/receiver.js';
+import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiving/received_messages.js';
 import { partitionOfKey } from '../../../../src/ts/store_client/queues/sending/partitioning.js';
 import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sending/sender.js';
 import { bodiesOf, message, receiptsOf } from '../fixture.js';

@@ -7,7 +7,7 @@ import {
   earlierOrigins,
   previousOrigin,
 } from '../../../../src/ts/protocol/queues/origins.js';
-import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiving/receiver.js';
+import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiving/received_messages.js';
 import { like } from '../../../support/like.js';
 import { startVirtual } from '../../../support/virtual_store.js';
 import { message, receiveAll, sendAll } from '../fixture.js';

@@ -4,7 +4,7 @@ import { stableInboxId } from '../../../../src/ts/common/queue_api/identity.js';
 import { assert } from '../../../../src/ts/errors.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { type DeliveryKeys, keysOf } from '../../../../src/ts/store_client/queues/receiving/delivery_keys.js';
-import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiving/receiver.js';
+import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiving/received_messages.js';
 import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sending/sender.js';
 import { startVirtual } from '../../../support/virtual_store.js';
 import { message, sendAll } from '../fixture.js';

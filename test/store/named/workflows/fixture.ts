@@ -3,7 +3,7 @@ import type { ExecutionContext } from 'ava';
 import { decode, type JournalEntry } from '../../../../src/ts/protocol/messages.js';
 import { EntryKind, entryValue, STEP_KINDS } from '../../../../src/ts/protocol/queues/workflows.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
-import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiving/receiver.js';
+import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiving/received_messages.js';
 import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sending/sender.js';
 import type {
   ChildSelection,

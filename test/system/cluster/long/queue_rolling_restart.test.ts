@@ -4,7 +4,7 @@ import test from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { RECEIVE_WAIT_MS_MAX } from '../../../../src/ts/protocol/queues/limits.js';
 import type { QueueClient } from '../../../../src/ts/store_client/queues/queue_client.js';
-import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiving/receiver.js';
+import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiving/received_messages.js';
 import { like } from '../../../support/like.js';
 import { TEST_TIMEOUT_MS, until } from '../../../support/waiting.js';
 import { assertDrained, checkStoresRun, connect, PATIENT, PAXOS_GROUPS, send, startStores } from '../queue_fixture.js';

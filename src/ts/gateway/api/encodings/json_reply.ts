@@ -1,6 +1,6 @@
 /** Encodes a reply as JSON. A large one is encoded in pieces, between which the event loop runs. */
 import { concatInTurns, LONG_TASKS } from '../../../common/throttling/turn_budget.js';
-import type { Message, ReceivedMessage } from '../../../store_client/queues/receiving/receiver.js';
+import type { Message, ReceivedMessage } from '../../../store_client/queues/receiving/received_messages.js';
 import type { Exchange } from '../exchange.js';
 import { AT_ONCE_BYTES_MAX, VALUE_BYTES } from './json_body.js';
 import { PIECE_BYTES } from './json_pieces.js';

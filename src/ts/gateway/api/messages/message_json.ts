@@ -6,7 +6,7 @@
 import { isUtf8 } from 'node:buffer';
 import { FIELD_NAMES, SENT_FIELDS, type StoredField, type WithAll } from '../../../common/queue_api/message_fields.js';
 import type { MessageHeader } from '../../../protocol/messages.js';
-import type { Message } from '../../../store_client/queues/receiving/receiver.js';
+import type { Message } from '../../../store_client/queues/receiving/received_messages.js';
 import { Count, FIELD_SCHEMAS, formatInstant, instant, Priority } from '../fields.js';
 import { type Static, type TObject, Type } from '../schema.js';
 

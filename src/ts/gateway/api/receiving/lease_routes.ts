@@ -5,7 +5,7 @@ import { BATCH_MESSAGES_MAX, PROGRESS_BYTES_MAX, RECEIVE_WAIT_MS_MAX } from '../
 import { DEFAULT_GROUP } from '../../../protocol/queues/settings.js';
 import { keysOf } from '../../../store_client/queues/receiving/delivery_keys.js';
 import { WATCH_MS } from '../../../store_client/queues/receiving/lease_watcher.js';
-import type { ReceivedMessage } from '../../../store_client/queues/receiving/receiver.js';
+import type { ReceivedMessage } from '../../../store_client/queues/receiving/received_messages.js';
 import type { AckResult, SettleResults } from '../../../store_client/queues/settling/settler.js';
 import { listOfMessages } from '../encodings/json_reply.js';
 import { batchReply, duration, GroupOrDefault, leaseMs, QueueParams, shortText } from '../fields.js';

@@ -8,14 +8,14 @@ import { hasManyHeaders } from '../../../protocol/queues/many_headers.js';
 import { DEFAULT_GROUP } from '../../../protocol/queues/settings.js';
 import { byPartition, type JointReply } from '../../../store_client/queues/receiving/joint_lease.js';
 import type { LeaseNotices } from '../../../store_client/queues/receiving/lease_watcher.js';
+import { noneIfAborted } from '../../../store_client/queues/receiving/receive.js';
+import type { ReceiveOptions } from '../../../store_client/queues/receiving/receive_options.js';
 import {
   type Leases,
   type Message,
   type ReceivedMessage,
-  type ReceiveOptions,
   readLeases,
-} from '../../../store_client/queues/receiving/receiver.js';
-import { noneIfAborted } from '../../../store_client/queues/receiving/subscription.js';
+} from '../../../store_client/queues/receiving/received_messages.js';
 import type { WorkerName } from '../../../store_client/queues/receiving/worker_reporter.js';
 import { requireGroup, requireReceipts } from '../group_rights.js';
 import type { OperationCall } from '../operation.js';

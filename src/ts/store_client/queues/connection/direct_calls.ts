@@ -94,7 +94,7 @@ export class DirectCalls {
   readonly #environment: Environment;
   readonly #budget: CallBudget;
   readonly #calls = new Set<Call>();
-  /** By `queue_uid`. The queues take turns, so that a burst for one does not hold up the others. */
+  /** By `queue_uid`. The queues take turns, so that a burst for one does not delay the others. */
   readonly #waiting = new Map<number | undefined, Waiting>();
   #cancelTimer: (() => void) | undefined;
   #timer_at_ms = Number.POSITIVE_INFINITY;

@@ -8,7 +8,7 @@ import { mapRecords } from '../../../protocol/queues/many_headers.js';
 import type { MessageOutcome, MessageState } from '../../../protocol/queues/methods.js';
 import type { GroupOfQueue } from '../catalog/catalog_client.js';
 import type { CallOptions, QueueConnection } from '../connection/connection.js';
-import { type Message, toMessage } from '../receiving/receiver.js';
+import { type Message, toMessage } from '../receiving/received_messages.js';
 
 /** The state of a message in one group. The group is '' if the queue has none. */
 export interface MessageStatus {

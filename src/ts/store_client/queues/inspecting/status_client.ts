@@ -10,7 +10,7 @@ import { settingsOf } from '../../../protocol/queues/settings.js';
 import type { CatalogClient } from '../catalog/catalog_client.js';
 import type { CallOptions, QueueConnection } from '../connection/connection.js';
 import { changeEachPartition } from '../connection/each_partition.js';
-import { type Message, toMessage } from '../receiving/receiver.js';
+import { type Message, toMessage } from '../receiving/received_messages.js';
 import { partitionOfKey } from '../sending/partitioning.js';
 import { type MessageStatus, statusOf } from './message_pages.js';
 import { readStats } from './queue_stats.js';

@@ -5,7 +5,7 @@ import { BURST_MS } from '../../../protocol/queues/limits.js';
 
 /** Partitions get more than one channel each within these limits. A spare channel waits while another one commits. */
 const SPARE_LIMITS = { per_partition_max: 4, total_max: 12 };
-/** Channels open this long after a delivery, so that they do not take the other workers' shares of its burst. */
+/** Channels open this long after a delivery, so that they do not take the other workers' allotments of its burst. */
 export const OPENING_DELAY_MS = BURST_MS;
 /** Above this many messages per `OPENING_DELAY_MS`, large batches save more time than channels do. */
 const MESSAGES_MAX = 200;

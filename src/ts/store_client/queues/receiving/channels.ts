@@ -2,143 +2,201 @@
  * Divides a subscription's credit among channels: receives that wait at the same time, at least one at each partition.
  * A new message then finds credit at its master, and is leased in the commit that stores it
  * (docs/internals/delivery.md#channels).
+ *
+ * Normally each channel reserves an even part of the credit, and waits at its partition. When it gets leases, it delivers
+ * them to the worker, and waits again under its next request id. Channels suit only a light load. In any other case they
+ * all close, and the subscription goes on with single receives, each of which can use the whole credit.
+ *
+ * The channels together:
+ *
+ * | State   | Event                                                                             | Next state |
+ * |---------|-----------------------------------------------------------------------------------|------------|
+ * | open    | A channel finds a backlog, or `ChannelPolicy` finds the rate of messages too high | closing    |
+ * |         | For `STALLED_MS`, a partition has no receive or leases wait for the worker        | closing    |
+ * |         | A receive ends empty, and nothing has been delivered for `IDLE_MS`                | closing    |
+ * |         | A channel gets leases that it must not deliver, or a master refuses or fails it   | closing    |
+ * |         | The subscription is interrupted, or calls `close`                                 | closing    |
+ * | closing | Every channel is idle, or `CLOSING_MS` have passed                                | closed     |
+ *
+ * Closing channels cancel their receives and start no new ones, but still deliver what those return. Once they are
+ * closed, the subscription has its credit back, so they release any leases that arrive later.
+ *
+ * One channel:
+ *
+ * | State     | Event                                                            | Next state |
+ * |-----------|------------------------------------------------------------------|------------|
+ * | idle      | The channels are open, and some credit is not reserved           | receiving  |
+ * | receiving | Leases arrive                                                    | arrived    |
+ * |           | They include a message to isolate, or exceed the reserved credit | releasing  |
+ * |           | The receive ends without messages, is refused, or fails          | idle       |
+ * |           | No master has replied, but a call may have leased messages       | searching  |
+ * | searching | The master has cancelled the request, and returned its leases    | as above   |
+ * | arrived   | The worker can take a delivery, which uses up the request id     | idle       |
+ * |           | The subscription is interrupted, or the channels are closed      | releasing  |
+ * | releasing | The release succeeds. The request id will be used again.         | idle       |
+ * |           | The release fails, which fails the subscription                  | stuck      |
  */
 import { setMaxListeners } from 'node:events';
-import { nextRequestId } from '../../../common/stream/stream_versions.js';
 import { Backoff } from '../../../common/time/backoff.js';
 import { type Environment, sleep } from '../../../common/time/environment.js';
+import { assert } from '../../../errors.js';
 import { hasReason, QueueError } from '../../../protocol/queues/errors.js';
 import type { GroupOfQueue } from '../catalog/catalog_client.js';
+import type { ChannelCalls } from './channel_calls.js';
 import { type ChannelPolicy, OPENING_DELAY_MS } from './channel_policy.js';
+import type { Credit, Limit } from './credit.js';
 import type { Request } from './leaser.js';
-import { CONFIRMED_WAIT_MS, type Leases, type Receiver } from './receiver.js';
+import { CONFIRMED_WAIT_MS } from './receive.js';
+import type { Leases } from './received_messages.js';
+import type { RequestIds } from './request_ids.js';
 import type { SubscribeWait } from './subscriber.js';
 
-/** The duration of one receive. The worker remembers every limit that it has stated since the oldest one began. */
+/** The duration of one receive. It is short, because the worker remembers every limit since the oldest one began. */
 const WAIT_MS = 10_000;
 /** The channels close after this time without a delivery, because watches cost less. */
 const IDLE_MS = 30_000;
 /** The channels close if a partition has had no credit for this long, or if the worker has not read a delivery. */
 const STALLED_MS = 20;
-/** How long closing channels may keep their credit. Later leases are released, so that one partition stalls no other. */
+/** How long closing channels may keep their credit, so that a partition without a master does not stall the others. */
 const CLOSING_MS = 500;
 /** The pauses between the attempts to find or release a channel's leases while its partition has no master. */
 const RETRY_BACKOFF = { first_ms: 100, longest_ms: 2_000 };
 
-/** A limit of a subscription, and when it arrived by the monotonic clock. */
-export interface Limit {
-  readonly limit: number;
-  readonly at_ms: number;
-}
-
 /** What channels need of their subscription. */
 export interface ChannelHost {
   readonly environment: Environment;
-  readonly receiver: Receiver;
+  readonly calls: ChannelCalls;
+  /** Decides when channels open again. `suspend` keeps them closed for some seconds. */
   readonly policy: ChannelPolicy;
+  readonly credit: Credit;
   readonly target: GroupOfQueue;
-  /** The fields that all receives share. */
+  /** The fields that are the same in all receives. */
   readonly request: Request;
-  /** The request id of each channel's next delivery. The channels advance them. */
-  readonly request_ids: string[];
+  /** If set, a receive fails once it has found no master for this long. */
   readonly master_wait_ms: number | undefined;
   /** Fires when the subscription is interrupted or has ended. */
   readonly signal: AbortSignal;
-  limit(): Limit;
-  /** The number of further messages that the worker may get. It is valid only while the subscription is not paused. */
-  credit(): number;
-  isPaused(): boolean;
-  isSilent(): boolean;
-  /** `channel` counts from 1, and the leases began after `limit` arrived. */
+  /** Passes leases to the worker. They began after `limit` arrived, and `channel` counts from 1. */
   deliver(leases: Leases, limit: Limit, channel: number): void;
   /** Ends the subscription with an error, after which the worker looks for the leases of all channels. */
   fail(error: unknown): void;
 }
 
-/** The channels of one subscription, from when they open until they close. In this class they count from 0. */
+interface Channel {
+  /** Counts from 1. */
+  readonly number: number;
+  /** The index of its partition. */
+  readonly index: number;
+  readonly ids: RequestIds;
+  state: 'idle' | 'receiving' | 'searching' | 'arrived' | 'releasing' | 'stuck';
+  /** The most messages that its receive may lease. It is above 0 just in the states `receiving` and `searching`. */
+  reserved: number;
+  /** The subscription's limit when its latest receive began. */
+  limit: Limit;
+}
+
+/** The leases of a channel in the state `arrived`. */
+interface Arrival {
+  readonly channel: Channel;
+  readonly leases: Leases;
+  readonly request_id: string;
+}
+
+/** The channels of one subscription, from when they open until they close. */
 export class Channels {
   readonly #host: ChannelHost;
-  readonly #count: number;
+  /** They are dealt out to the partitions in turn, so each partition's first channel comes before all spare ones. */
+  readonly #channels: readonly Channel[];
+  #state: 'open' | 'closing' | 'closed' = 'open';
+  /** Cancels the receives when the channels begin to close. */
   readonly #closing = new AbortController();
-  /** The channels that have a receive or its leases, oldest first, each with the limit at its start. */
-  readonly #busy = new Map<number, Limit>();
-  /** The leases that wait for the subscription to resume, by channel. */
-  readonly #arrived = new Map<number, Leases>();
-  /** The number of receives in progress at each partition, and the credit that all of them hold. */
-  readonly #receives: number[];
-  #reserved = 0;
+  /** The leases that wait while an earlier delivery is being written, oldest first. */
+  readonly #arrivals: Arrival[] = [];
+  /** The time of the last delivery, or else of the opening. */
   #delivered_ms: number;
-  /** Whether `run` has returned the credit to the subscription. */
-  #has_ended = false;
-  /** Cancels the timer of a stall, or that of the closing. */
+  /** Cancels the timer for `STALLED_MS` while the channels are open, and then that for `CLOSING_MS`. */
   #cancelTimer: (() => void) | undefined;
-  #onEnd: (() => void) | undefined;
+  #onClosed: (() => void) | undefined;
 
-  /** `count` is a multiple of the number of partitions, and at most the subscription's credit. */
-  constructor(host: ChannelHost, count: number) {
+  /** `ids` has one entry for each channel. Their number is a multiple of the partitions, and at most the credit. */
+  constructor(host: ChannelHost, ids: readonly RequestIds[]) {
     this.#host = host;
-    this.#count = count;
-    this.#receives = host.target.queue.partitions.map(() => 0);
+    this.#channels = ids.map((own_ids, at) => ({
+      number: at + 1,
+      index: at % host.target.queue.partitions.length,
+      ids: own_ids,
+      state: 'idle',
+      reserved: 0,
+      limit: host.credit.latest,
+    }));
     this.#delivered_ms = host.environment.monotonic_ms();
     setMaxListeners(0, this.#closing.signal);
   }
 
   /** Whether a channel may have leases that are neither delivered nor released. This can outlast `run`. */
   get may_have_leases(): boolean {
-    return this.#busy.size > 0;
+    return this.#channels.some(isBusy);
   }
 
-  /** Opens the channels, and resolves once they deliver nothing more. */
+  /** Opens the channels, and resolves once they are closed. */
   run(): Promise<void> {
     return new Promise((resolve) => {
-      this.#onEnd = resolve;
-      // If workers stood in the same order at every partition, the first ones would get all of a small burst.
-      for (let channel = 0; channel < this.#count; channel += 1)
-        this.#start(channel, this.#host.environment.random() % OPENING_DELAY_MS);
+      this.#onClosed = resolve;
+      // A master serves the longest wait first, so each channel reports a random one. If workers stood in the same order
+      // at every partition, the first ones would get all of a small burst.
+      for (const channel of this.#channels) this.#start(channel, this.#host.environment.random() % OPENING_DELAY_MS);
     });
   }
 
   /** Delivers, releases and receives whatever is due. Call it after each change of the subscription. */
   advance(): void {
-    const host = this.#host;
-    if (host.signal.aborted) this.close();
-    for (const [channel, leases] of this.#arrived) {
-      const is_wanted = !host.signal.aborted && !this.#has_ended;
-      if (is_wanted && host.isPaused()) break;
-      this.#arrived.delete(channel);
-      if (is_wanted) this.#deliver(channel, leases);
-      else void this.#release(channel, leases);
+    const { signal, credit } = this.#host;
+    if (signal.aborted) this.close();
+    for (let arrival = this.#arrivals[0]; arrival !== undefined; arrival = this.#arrivals[0]) {
+      const is_wanted = !signal.aborted && this.#state !== 'closed';
+      if (is_wanted && credit.is_writing) break;
+      this.#arrivals.shift();
+      if (is_wanted) this.#deliver(arrival);
+      else void this.#release(arrival.channel, arrival.leases);
     }
-    if (!this.#closing.signal.aborted) this.#refill();
-    else if (this.#busy.size === 0) this.#end();
+    if (this.#state === 'open') this.#refill();
+    else if (!this.may_have_leases) this.#finishClosing();
   }
 
-  /** Takes the credit back from the partitions. The caller then calls `advance`. */
+  /** Begins to take the credit back from the partitions. The caller then calls `advance`. */
   close(): void {
-    if (this.#closing.signal.aborted) return;
+    if (this.#state !== 'open') return;
+    this.#state = 'closing';
     this.#closing.abort();
     this.#cancelTimer?.();
     this.#cancelTimer = this.#host.environment.after(CLOSING_MS, () => {
       this.#host.policy.suspend();
-      this.#end();
+      this.#finishClosing();
       this.advance();
     });
   }
 
-  #end(): void {
-    this.#has_ended = true;
+  #finishClosing(): void {
+    this.#state = 'closed';
     this.#cancelTimer?.();
-    this.#onEnd?.();
+    this.#onClosed?.();
   }
 
+  /** Starts the receives for which there is credit, and watches for a stall. */
   #refill(): void {
-    if (!this.#host.isPaused()) {
-      // A partition without credit comes before the spare channels of the others.
-      for (const [index, receives] of this.#receives.entries()) if (receives === 0) this.#start(index);
-      for (let channel = 0; channel < this.#count; channel += 1) this.#start(channel);
+    const { credit, environment, target } = this.#host;
+    const partitions = target.queue.partitions.length;
+    // The credit is known only between deliveries.
+    if (!credit.is_writing) {
+      // A partition without a receive comes before the spare channels of the others.
+      for (const channel of this.#channels)
+        if (channel.number <= partitions && !this.#hasReceiveAt(channel.index)) this.#start(channel);
+      for (const channel of this.#channels) this.#start(channel);
     }
-    if (this.#arrived.size > 0 || this.#receives.includes(0)) {
-      this.#cancelTimer ??= this.#host.environment.after(STALLED_MS, this.#onStalled);
+    let is_stalled = this.#arrivals.length > 0;
+    for (let index = 0; index < partitions; index += 1) is_stalled ||= !this.#hasReceiveAt(index);
+    if (is_stalled) {
+      this.#cancelTimer ??= environment.after(STALLED_MS, this.#onStalled);
     } else {
       this.#cancelTimer?.();
       this.#cancelTimer = undefined;
@@ -150,45 +208,117 @@ export class Channels {
     this.advance();
   };
 
-  #start(channel: number, waited_ms = 0): void {
-    if (this.#busy.has(channel)) return;
-    const credit = this.#host.credit();
-    const max = Math.min(Math.max(1, Math.floor(credit / this.#count)), credit - this.#reserved);
+  #hasReceiveAt(index: number): boolean {
+    for (const channel of this.#channels) if (channel.index === index && channel.reserved > 0) return true;
+    return false;
+  }
+
+  /** Starts a receive if the channel is idle. It gets an even part of the credit, or what the others have left. */
+  #start(channel: Channel, waited_ms = 0): void {
+    if (channel.state !== 'idle') return;
+    const { available } = this.#host.credit;
+    let unreserved = available;
+    for (const { reserved } of this.#channels) unreserved -= reserved;
+    assert(unreserved >= 0, 'channels reserve no more than the credit');
+    const even_part = Math.max(1, Math.floor(available / this.#channels.length));
+    const max = Math.min(even_part, unreserved);
     if (max > 0) void this.#receive(channel, max, waited_ms);
   }
 
-  async #receive(channel: number, max: number, waited_ms: number): Promise<void> {
+  /** Takes a channel through the states `receiving` and `searching`. */
+  async #receive(channel: Channel, max: number, waited_ms: number): Promise<void> {
     const host = this.#host;
-    const { environment, master_wait_ms } = host;
-    const index = channel % this.#receives.length;
+    const { environment, credit, master_wait_ms } = host;
     const now_ms = environment.monotonic_ms();
-    const since_ms = now_ms - waited_ms - (host.isSilent() ? CONFIRMED_WAIT_MS : 0);
+    const since_ms = now_ms - waited_ms - (credit.is_silent ? CONFIRMED_WAIT_MS : 0);
     const wait = { since_ms, until_ms: now_ms + WAIT_MS, master_wait_ms, signal: this.#closing.signal };
+    const request_id = channel.ids.next;
     // With `is_first`, the master refuses a channel that opens after its worker has given up on it.
-    const request = { max, request_id: host.request_ids[channel], is_first: true, is_channel: true, ...host.request };
-    this.#busy.set(channel, host.limit());
-    this.#reserve(index, max);
-    const leases = await this.#lease(index, request, wait).catch(this.#onFailure);
-    this.#reserve(index, -max);
-    if (leases) this.#accept(channel, leases, max);
-    else {
-      this.#busy.delete(channel);
-      if (leases === null || environment.monotonic_ms() - this.#delivered_ms >= IDLE_MS) this.close();
+    const request = { max, request_id, is_first: true, is_channel: true, ...host.request };
+    channel.state = 'receiving';
+    channel.limit = credit.latest;
+    channel.reserved = max;
+    const leases = await this.#lease(channel, request, wait).catch(this.#onFailure);
+    channel.reserved = 0;
+    if (leases === undefined || leases === 'failed') {
+      channel.state = 'idle';
+      if (leases === 'failed' || environment.monotonic_ms() - this.#delivered_ms >= IDLE_MS) this.close();
+    } else {
+      this.#accept({ channel, leases, request_id }, max);
     }
     this.advance();
   }
 
-  async #lease(index: number, request: Request, wait: SubscribeWait): Promise<Leases | undefined> {
-    const { receiver, target, policy } = this.#host;
-    const outcome = await receiver.leaseAt(target, index, request, wait);
-    if (typeof outcome !== 'string') return outcome;
+  async #lease(channel: Channel, request: Request, wait: SubscribeWait): Promise<Leases | undefined> {
+    const { calls, target, policy } = this.#host;
+    const outcome = await calls.lease(target, channel.index, request, wait);
+    if (outcome !== 'refused' && outcome !== 'in_doubt') return outcome;
     // Unless the closing has ended the wait, the master is missing or has no room.
-    if (!this.#closing.signal.aborted) policy.suspend();
+    if (this.#state === 'open') policy.suspend();
     this.close();
-    return outcome === 'in_doubt' ? this.#retry(() => receiver.cancelAt(target, index, request)) : undefined;
+    if (outcome === 'refused') return undefined;
+    channel.state = 'searching';
+    return this.#retry(() => calls.cancel(target, channel.index, request));
   }
 
-  /** Repeats a call through the outage of one of several partitions, because a failure would stall the others too. */
+  /**
+   * A clear refusal only closes the channels, because a single receive then finds a newer queue or the right error. Any
+   * other error fails the subscription.
+   */
+  readonly #onFailure = (error: unknown): 'failed' => {
+    const is_refusal = error instanceof QueueError && !error.outcome_unknown && error.reason !== 'unavailable';
+    if (!is_refusal) this.#host.fail(error);
+    return 'failed';
+  };
+
+  /** Queues the leases of a receive of up to `max` messages for delivery, or releases them. */
+  #accept(arrival: Arrival, max: number): void {
+    const { channel, leases } = arrival;
+    const { messages, available } = leases.reply;
+    // A message to isolate must be the subscription's last delivery, which only a single receive can make. More than `max`
+    // messages come from a late copy of an earlier request.
+    if (messages[0]?.isolate || messages.length > max) {
+      this.close();
+      void this.#release(channel, leases);
+      return;
+    }
+    channel.state = 'arrived';
+    this.#arrivals.push(arrival);
+    // Only a single receive can take all of the credit to a backlog, and choose the most urgent one.
+    const has_backlog = messages.length === max && available > 0;
+    if (!this.#host.policy.noteDelivery(messages.length, has_backlog)) this.close();
+  }
+
+  #deliver({ channel, leases, request_id }: Arrival): void {
+    assert(channel.state === 'arrived', 'a channel starts no receive before its leases are delivered');
+    // A worker forgets the limits below the one that a delivery names, so it names the oldest that a channel still needs.
+    let oldest = channel.limit;
+    for (const other of this.#channels) if (isBusy(other) && other.limit.limit < oldest.limit) oldest = other.limit;
+    channel.ids.advance(request_id);
+    channel.state = 'idle';
+    this.#delivered_ms = this.#host.environment.monotonic_ms();
+    this.#host.deliver(leases, oldest, channel.number);
+  }
+
+  async #release(channel: Channel, leases: Leases): Promise<void> {
+    channel.state = 'releasing';
+    await this.#retry(() => this.#host.calls.release(leases)).then(
+      () => {
+        channel.state = 'idle';
+      },
+      (error: unknown) => {
+        // The release may still take effect, and would then end the leases of the channel's next delivery.
+        channel.state = 'stuck';
+        this.#host.fail(error);
+      },
+    );
+    this.advance();
+  }
+
+  /**
+   * Repeats a call while its partition is unavailable, until the subscription ends. Failing the subscription would stall
+   * the other partitions too. If there are no others, the first error counts.
+   */
   async #retry<Result>(call: () => Promise<Result>): Promise<Result> {
     const { environment, signal, target } = this.#host;
     const backoff = new Backoff(RETRY_BACKOFF, () => environment.random() / 2 ** 48);
@@ -202,49 +332,8 @@ export class Channels {
       }
     }
   }
+}
 
-  /** Counts a receive that begins, or with a negative `credit` one that ends. */
-  #reserve(index: number, credit: number): void {
-    this.#reserved += credit;
-    this.#receives[index] = (this.#receives[index] ?? 0) + Math.sign(credit);
-  }
-
-  #accept(channel: number, leases: Leases, max: number): void {
-    const { messages, available } = leases.reply;
-    // A message to isolate must be the last delivery. A surplus comes from a late copy of an earlier request.
-    if (messages[0]?.isolate || messages.length > max) {
-      this.close();
-      void this.#release(channel, leases);
-      return;
-    }
-    this.#arrived.set(channel, leases);
-    // Only a single receive can take all of the credit to a backlog, and choose the most urgent one.
-    if (!this.#host.policy.noteDelivery(messages.length, messages.length === max && available > 0)) this.close();
-  }
-
-  #deliver(channel: number, leases: Leases): void {
-    const host = this.#host;
-    // A worker forgets the limits below the one that a delivery names, so that one must suit all channels.
-    const [limit = host.limit()] = this.#busy.values();
-    host.request_ids[channel] = nextRequestId(host.request_ids[channel] ?? '');
-    this.#busy.delete(channel);
-    this.#delivered_ms = host.environment.monotonic_ms();
-    host.deliver(leases, limit, channel + 1);
-  }
-
-  async #release(channel: number, leases: Leases): Promise<void> {
-    // After a failure the channel stays busy. A late release would otherwise end the leases of its next delivery.
-    await this.#retry(() => this.#host.receiver.release(leases)).then(
-      () => this.#busy.delete(channel),
-      this.#host.fail,
-    );
-    this.advance();
-  }
-
-  /** After a clear refusal, an ordinary receive finds a newer queue or the right error. */
-  readonly #onFailure = (error: unknown): null => {
-    const is_refusal = error instanceof QueueError && !error.outcome_unknown && error.reason !== 'unavailable';
-    if (!is_refusal) this.#host.fail(error);
-    return null;
-  };
+function isBusy({ state }: Channel): boolean {
+  return state !== 'idle';
 }

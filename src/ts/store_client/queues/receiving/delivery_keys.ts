@@ -1,6 +1,6 @@
 import { deliveredWorkId, type IdentifiedMessage, messageKey } from '../../../common/queue_api/identity.js';
 import { EntryKind } from '../../../protocol/queues/workflows.js';
-import type { ReceivedMessage } from './receiver.js';
+import type { ReceivedMessage } from './received_messages.js';
 
 /** The parts of a leased message that its keys depend on. */
 export type KeyedMessage = IdentifiedMessage & Pick<ReceivedMessage, 'renewal' | 'steps'>;

@@ -34,7 +34,7 @@ export class IdleReceives {
     return this.#waiters.findLastIndex(({ since_ms }) => since_ms <= idle_since_ms) + 1;
   }
 
-  /** The idle workers for which a master should keep shares. A watch outlasts the receives that do not ask again. */
+  /** The idle workers for which a master should keep allotments. A watch outlasts the receives that do not ask again. */
   get announced(): number {
     const { count, returning } = this;
     return returning + this.#waiters.filter(({ asks_again }, at) => asks_again && at < count - returning).length;

@@ -14,7 +14,7 @@ import { fittingParts, type Leased } from './joint_lease.js';
 import type { Readiness, Wait } from './readiness.js';
 import { readyPartitions } from './ready_partitions.js';
 
-/** The arguments that all calls of one receive share. */
+/** The arguments that are the same in all calls of one receive. */
 export type Request = ArgumentsOf<'Lease'>;
 
 /** The options of a receive's caller. It may have chosen the request id. */
@@ -22,18 +22,18 @@ type CallerOptions = CallOptions & { readonly request_id?: string };
 
 /**
  * One Lease call examines a limited number of messages, and returns none if all their keys are blocked. This many calls
- * are enough to get past the most blocked messages that a partition can hold.
+ * are enough to get past the most blocked messages that a partition can have.
  */
 const EMPTY_LEASES_MAX = 21;
 /** How long a waiting receive retries a partition before it turns to the others. */
 const PATIENCE_MS = 200;
-/** A wait of this length ends without a call if another such wait has made one within `SHARED_ANSWER_MS`. */
+/** A wait of this length ends without a call if another such wait has made one within `RECENT_ANSWER_MS`. */
 const LONG_WAIT_MS = 10_000;
-const SHARED_ANSWER_MS = 100;
-/** How long a repeated receive waits for a partition that may hold its leases. This outlasts a failover. */
+const RECENT_ANSWER_MS = 100;
+/** How long a repeated receive waits for a partition that may have its leases. This outlasts a failover. */
 const LOOK_UP_MS = 10_000;
-/** How long the leases of some partitions wait for the reply of another, at most and as a share of a lease. */
-const HOLD = { longest_ms: 500, share: 1 / 4 };
+/** How long the leases of some partitions wait for the reply of another, at most and as a fraction of a lease. */
+const JOIN_WAIT = { longest_ms: 500, fraction: 1 / 4 };
 
 /** Makes the `Lease` calls of one client. Each way to lease resolves to the replies that have messages. */
 export class Leaser {
@@ -75,24 +75,25 @@ export class Leaser {
     wait: Wait,
     options: CallerOptions,
   ): Promise<Leased[]> {
-    const held: Leased[] = [];
+    const arrived: Leased[] = [];
     const failures: unknown[] = [];
     const releases: Promise<boolean>[] = [];
     const giveBack = (parts: readonly Leased[]): void => {
       if (parts.length > 0) this.#readinessOf(target).split.pause();
       for (const part of parts) releases.push(this.release(target, part, options).catch(() => false));
     };
-    let [unanswered, is_overdue] = [portions.length, false];
+    let unanswered = portions.length;
+    let is_overdue = false;
     // Leases must not expire here while another partition has no master.
     const onOverdue = (): void => {
       is_overdue = true;
-      giveBack(held.splice(0));
+      giveBack(arrived.splice(0));
     };
     const cancelTimer =
-      unanswered > 1 ? this.#connection.environment.after(holdMs(target, request), onOverdue) : undefined;
+      unanswered > 1 ? this.#connection.environment.after(joinWaitMs(target, request), onOverdue) : undefined;
     const ask = async ({ index, max }: Portion): Promise<void> => {
       try {
-        held.push(...(await this.#leasePortion(target, index, { ...request, max }, wait, options)));
+        arrived.push(...(await this.#leasePortion(target, index, { ...request, max }, wait, options)));
       } catch (error) {
         failures.push(error);
       }
@@ -103,8 +104,8 @@ export class Leaser {
     cancelTimer?.();
     // Only an error makes the caller repeat its request, which finds the leases of a call without a reply.
     const doubt = failures.find((error) => error instanceof QueueError && error.outcome_unknown);
-    const kept = doubt === undefined ? fittingParts(held) : [];
-    giveBack(held.filter((part) => !kept.includes(part)));
+    const kept = doubt === undefined ? fittingParts(arrived) : [];
+    giveBack(arrived.filter((part) => !kept.includes(part)));
     // A release leaves the leases of a repeated call, which must then reach the worker.
     const has_unreleased = (await Promise.all(releases)).includes(false);
     if (doubt !== undefined) throw doubt;
@@ -166,7 +167,7 @@ export class Leaser {
     // By its age, a master knows whether the receive has been cancelled.
     const aged = { waited_ms: Math.floor(now_ms - wait.since_ms), ...request };
     if (now_ms - wait.since_ms < LONG_WAIT_MS || wait.signal?.aborted) return this.leaseFromAny(target, aged, options);
-    if (now_ms < readiness.asked_ms + SHARED_ANSWER_MS) return [];
+    if (now_ms < readiness.asked_ms + RECENT_ANSWER_MS) return [];
     readiness.asked_ms = now_ms;
     return this.leaseFromAny(target, aged, options);
   }
@@ -200,7 +201,7 @@ export class Leaser {
   }
 }
 
-function holdMs({ queue, group_id }: GroupOfQueue, { lease_ms }: Request): number {
+function joinWaitMs({ queue, group_id }: GroupOfQueue, { lease_ms }: Request): number {
   const group = queue.groups.find((each) => each.group_id === group_id);
-  return Math.min(HOLD.longest_ms, HOLD.share * (lease_ms ?? settingsOf(queue, group).lease_ms));
+  return Math.min(JOIN_WAIT.longest_ms, JOIN_WAIT.fraction * (lease_ms ?? settingsOf(queue, group).lease_ms));
 }

@@ -1,3 +1,22 @@
+/**
+ * Tells the waiting receives of one lease group at which partitions to lease. It learns that from *watches*: long polls
+ * that report a partition's ready messages, and lease nothing (docs/internals/delivery.md#watches).
+ *
+ * Normally a receive calls `next` and waits. The first one starts a watch at every replica of the queue's stores, and
+ * later ones use the same watches. When a watch reports messages, the longest-waiting receive is woken with the partition
+ * of the highest priority. Partitions of equal priority take turns. The reported count is reduced by what that receive
+ * may lease, and any rest wakes the next one. While workers are idle, each gets only an even *allotment* of a burst.
+ *
+ * The watch at one replica, which is an entry of `#watching` unless it is absent:
+ *
+ * | State   | Event                                                                              | Next state |
+ * |---------|------------------------------------------------------------------------------------|------------|
+ * | absent  | A receive waits and no messages are known, or a refresh is due under a backlog     | polling    |
+ * | polling | The replica replies                                                                | absent     |
+ * |         | The call fails                                                                     | pausing    |
+ * | pausing | `RETRY_MS` have passed                                                             | absent     |
+ * | any     | The partitions to watch or the idle workers have changed, or channels open         | absent     |
+ */
 import { setMaxListeners } from 'node:events';
 import { sleep } from '../../../common/time/environment.js';
 import { PhxError } from '../../../errors.js';
@@ -48,7 +67,7 @@ export interface Wait {
 
 interface Report extends Ready {
   /** Whether the partition's further messages are meant for the workers of other clients. */
-  readonly is_share: boolean;
+  readonly is_allotment: boolean;
 }
 
 interface Waiter extends Wait {
@@ -57,11 +76,7 @@ interface Waiter extends Wait {
   readonly wake: (portions: Portion[] | null) => void;
 }
 
-/**
- * Tells the receives of one group which partitions get their credit, longest-waiting first. It prefers the highest
- * priority, and otherwise lets the partitions take turns. While any receive waits, every replica of the queue's stores
- * holds one watch for all of them.
- */
+/** What one client knows about the ready messages of one lease group, and the receives that wait for them. */
 export class Readiness {
   /** For `Leaser`: when a receive last asked all partitions at the end of a long wait. */
   asked_ms = Number.NEGATIVE_INFINITY;
@@ -75,7 +90,7 @@ export class Readiness {
   readonly #idle: IdleReceives;
   /** The idle workers that each replica's watch has announced, by "ip:port". Has '' while `#reportSoon` waits. */
   readonly #watching = new Map<string, number>();
-  /** Whether the latest watch with messages has reported a share. */
+  /** Whether the latest watch with messages has reported an allotment, which means that other clients wait too. */
   #has_rivals = false;
   #cancelRecount: (() => void) | undefined;
   /** Ends the watches in progress. */
@@ -114,7 +129,7 @@ export class Readiness {
     return new Promise((resolve) => {
       const giveUp = (): void => {
         wake(null);
-        // The next in line may need a watch of this receive's partition.
+        // The next receive may need a watch of this receive's partition.
         if (subscribed_at !== undefined) this.#dispatch();
       };
       const wake = (portions: Portion[] | null): void => {
@@ -139,9 +154,9 @@ export class Readiness {
       this.#latest = { index, is_repeated: this.#latest?.index === index };
       this.split.noteDelivery(reply);
     }
-    // The rest of a burst includes the shares of other clients, so it is left to the next watch to divide.
-    const is_shared = this.#has_rivals && this.#idle.returning > 0 && reply.available > 0;
-    if (is_shared && !this.#affectsOrder(index, reply)) this.#latest = undefined;
+    // The rest of a burst includes the allotments of other clients, so it is left to the next watch to divide.
+    const is_divided = this.#has_rivals && this.#idle.returning > 0 && reply.available > 0;
+    if (is_divided && !this.#affectsOrder(index, reply)) this.#latest = undefined;
     else this.report(index, reply);
   }
 
@@ -154,12 +169,12 @@ export class Readiness {
 
   /** Records what a partition has reported. */
   report(index: number, { available, next_priority }: Ready): void {
-    if (available > 0) this.#available.set(index, { available, next_priority, is_share: false });
+    if (available > 0) this.#available.set(index, { available, next_priority, is_allotment: false });
     else this.#available.delete(index);
     this.#dispatch();
   }
 
-  /** Makes the next receives watch as idle workers, so that they get only their shares of a burst. */
+  /** Makes the next receives watch as idle workers, so that they get only their allotments of a burst. */
   expectBurst(): void {
     this.#latest = undefined;
     this.#idle.noteBurst();
@@ -177,8 +192,9 @@ export class Readiness {
     for (const { wake } of [...this.#waiters]) wake(null);
   }
 
+  /** Wakes one receive after the other while messages are known, and starts the watches if any receive is left. */
   #dispatch(): void {
-    // The receives that this call wakes get their shares now, so nothing is kept for them.
+    // The receives that this call wakes get their allotments now, so nothing is kept for them.
     const { returning, count: idle } = this.#idle;
     for (let waiter = this.#waiters[0]; waiter !== undefined; waiter = this.#waiters[0]) {
       const first = mostUrgent(this.#available);
@@ -201,23 +217,24 @@ export class Readiness {
     }
   }
 
-  /** Holds a receive to an even share among `workers` of the messages that this client may lease. */
+  /** Limits a receive to an even allotment, if `workers` divide the messages that this client may lease. */
   #creditOf({ max, per_key, asks_again }: Waiter, workers: number): number {
-    let [total, is_shared] = [0, workers > 1];
-    for (const { available, is_share } of this.#available.values()) {
+    let total = 0;
+    let is_divided = workers > 1;
+    for (const { available, is_allotment } of this.#available.values()) {
       total += available;
-      is_shared ||= is_share && asks_again;
+      is_divided ||= is_allotment && asks_again;
     }
-    // The counts leave out the later messages of a key, so a worker that takes those too is not held to its share.
-    if (!is_shared || per_key > 1) return max;
+    // The counts leave out the later messages of a key, so a worker that takes those too gets its full credit.
+    if (!is_divided || per_key > 1) return max;
     return Math.min(max, Math.ceil(total / workers));
   }
 
-  /** Returns the number of messages to expect. A partition that has further ones goes to the end of the line. */
+  /** Returns the number of messages to expect. A partition that has further ones has its next turn last. */
   #take({ index, max }: Portion): number {
-    const { available = 0, next_priority = 0, is_share = false } = this.#available.get(index) ?? {};
+    const { available = 0, next_priority = 0, is_allotment = false } = this.#available.get(index) ?? {};
     this.#available.delete(index);
-    if (available > max) this.#available.set(index, { available: available - max, next_priority, is_share });
+    if (available > max) this.#available.set(index, { available: available - max, next_priority, is_allotment });
     return Math.min(available, max);
   }
 
@@ -253,6 +270,7 @@ export class Readiness {
     return this.#available.size < this.#target.queue.partitions.length || priorities.size > 1;
   }
 
+  /** Starts the absent watches. They omit the partition at which the longest-waiting receive has subscribed. */
   #watchAll(): void {
     if (this.#connection.is_closed) return;
     this.#refresh_at_ms = this.#connection.environment.monotonic_ms() + REFRESH_MS;
@@ -291,6 +309,7 @@ export class Readiness {
     this.report(index, { available: 1, next_priority: DEFAULT_PRIORITY });
   }
 
+  /** Takes the watch at one replica through the states `polling` and `pausing`. */
   async #watch(addr: Addr, indexes: readonly number[]): Promise<void> {
     const key = `${addr.ip}:${addr.port}`;
     const idle_workers = this.#idle.announced;
@@ -305,15 +324,16 @@ export class Readiness {
     if (signal.aborted) return;
     this.#watching.delete(key);
     if (this.#connection.isCutOffFrom(this.#target.queue)) for (const { wake } of [...this.#waiters]) wake(null);
-    const is_share = reply?.is_share === true;
-    if (reply !== null && reply.available.length > 0) this.#has_rivals = is_share;
+    const is_allotment = reply?.is_share === true;
+    if (reply !== null && reply.available.length > 0) this.#has_rivals = is_allotment;
     for (const [at, index] of indexes.entries()) {
-      const [available = 0, next_priority = DEFAULT_PRIORITY] = [reply?.available[at], reply?.priorities[at]];
-      if (available > 0) this.#available.set(index, { available, next_priority, is_share });
+      const available = reply?.available[at] ?? 0;
+      const next_priority = reply?.priorities[at] ?? DEFAULT_PRIORITY;
+      if (available > 0) this.#available.set(index, { available, next_priority, is_allotment });
     }
     this.#dispatch();
     // The burst may reach another partition, and without a watch the workers that are leasing would get none of it.
-    if (is_share && this.#available.size === 0 && this.#idle.returning > 0) this.#watchAll();
+    if (is_allotment && this.#available.size === 0 && this.#idle.returning > 0) this.#watchAll();
   }
 
   /** Resolves to null if the watch fails. A receive learns the reason when it leases at the end of its wait. */

@@ -1,4 +1,4 @@
-/** Finds the partitions that have messages now, without letting an unreachable one hold up the others. */
+/** Finds the partitions that have messages now, without letting an unreachable one delay the others. */
 import { setMaxListeners } from 'node:events';
 import { PhxError } from '../../../errors.js';
 import type { GroupOfQueue } from '../catalog/catalog_client.js';

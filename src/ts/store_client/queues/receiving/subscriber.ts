@@ -1,4 +1,23 @@
-/** The client's side of subscriptions: it waits at a partition's master, and confirms the leases that it gets. */
+/**
+ * Makes `Subscribe` calls, which wait at a partition's master and end with their first delivery, and confirms the leases
+ * that they get.
+ *
+ * Normally one call returns the messages. All further calls repeat its request id, so a master answers them with any
+ * leases whose reply was lost. `subscribe` is a loop over two steps:
+ *
+ * | Step           | Event                                                     | Next                        |
+ * |----------------|-----------------------------------------------------------|-----------------------------|
+ * | call           | The reply has messages, or the wait is over               | Returns the reply           |
+ * |                | The reply is empty before the wait is over                | call                        |
+ * |                | The master is unavailable                                 | find a master               |
+ * |                | The master is of an older release, or has no room         | Returns no reply            |
+ * | find a master  | A master answers, or a second has passed                  | call                        |
+ * |                | The wait is over                                          | Returns no reply            |
+ * |                | No master has answered for `master_wait_ms`               | Throws `unavailable`        |
+ *
+ * An abort ends the wait, but does not drop the call, whose reply may have leases. It sends `Unsubscribe` instead, which
+ * makes the master reply.
+ */
 import { setMaxListeners } from 'node:events';
 import { sleep } from '../../../common/time/environment.js';
 import { ignoreFailure, PhxError } from '../../../errors.js';
@@ -12,7 +31,7 @@ import type { Wait } from './readiness.js';
 /** The duration of one Subscribe request, and the extra time after which an unanswered one counts as failed. */
 const SUBSCRIBE_MS = 30_000;
 const SUBSCRIBE_GRACE_MS = 3_000;
-/** The most subscriptions of one client. Further receives share watches, so that many clients fit on a replica. */
+/** The most subscriptions of one client. Further receives use watches, so that many clients fit on a replica. */
 const SUBSCRIPTIONS_MAX = 1_000;
 /** The pause after a failure. */
 const RETRY_MS = 10;
@@ -36,11 +55,11 @@ export interface Subscribed {
   readonly is_in_doubt: boolean;
 }
 
-/** Holds the subscriptions of one client. */
+/** Makes the `Subscribe` calls of one client. */
 export class Subscriber {
   readonly #connection: QueueConnection;
   readonly #closing = new AbortController();
-  /** The searches for a master, by partition. All subscriptions of a partition share one. */
+  /** The searches for a master, by partition. All subscriptions of a partition use the same one. */
   readonly #searches = new Map<string, Promise<boolean>>();
   /** The lease numbers that have yet to be confirmed, by partition and group. */
   readonly #confirmations = new Map<string, { readonly partition: PartitionTarget; readonly leases: number[] }>();

@@ -1,24 +1,59 @@
-import { channelRequestIds } from '../../../common/stream/stream_channels.js';
-import { nextRequestId } from '../../../common/stream/stream_versions.js';
-import { PhxError } from '../../../errors.js';
-import type { LeaseResponse, QueueTarget } from '../../../protocol/messages.js';
+/**
+ * The gateway's side of a stream's subscription. It leases messages for one worker for as long as the worker has credit,
+ * and passes them on one delivery at a time, each under the next request id.
+ *
+ * Normally the queue has one partition, and the SDK has connected to its leader. The subscription then stays at the
+ * master on this thread, which keeps the credit (own_master.ts). Otherwise the credit stays here, and each delivery
+ * takes one receive (receive.ts). Under a light load, several receives wait at once as channels (channels.ts).
+ *
+ * | State         | Event                                                                  | Next state    |
+ * |---------------|------------------------------------------------------------------------|---------------|
+ * | idle          | There is credit, the last delivery has been written, and               |               |
+ * |               | - this node leads the queue's only partition                           | at_own_master |
+ * |               | - or else the worker has accepted channels, and `ChannelPolicy` agrees | in_channels   |
+ * |               | - or else                                                              | receiving     |
+ * | at_own_master | The master refuses or ends the stay, for example at a failover         | idle (1)      |
+ * | in_channels   | The channels have closed                                               | idle          |
+ * | receiving     | The receive delivers, or its wait ends                                 | idle          |
+ * | any           | The last delivery (2), a failure, or `interrupt` (3)                   | ended         |
+ *
+ * (1) The next round skips the own master. A receive finds the next master, a newer queue, or the right error.
+ * (2) A delivery is the last if it has a message to isolate, if it fills the limit of a repeated subscription, if it
+ *     follows `interrupt`, or if the caller has passed no `onDelivery`. `run` returns it.
+ * (3) The subscription first awaits its calls in progress, because they may have leased messages.
+ *
+ * A worker whose stream has broken subscribes again with the first request id that it has not seen. Such a *repeated*
+ * subscription returns the leases of the lost deliveries. Looking for them is slow, so it ignores any higher limit,
+ * gets no channels, and ends at its first limit.
+ *
+ * A receive with the option `cancel` ends only the call or the stay that waits under its request id. The subscription
+ * goes on under the same id, because a busy worker's lease thread makes such receives while its stream is still in use.
+ */
+import type { QueueTarget } from '../../../protocol/messages.js';
 import { QueueError } from '../../../protocol/queues/errors.js';
-import { BATCH_MESSAGES_MAX } from '../../../protocol/queues/limits.js';
 import { DEFAULT_GROUP } from '../../../protocol/queues/settings.js';
 import { isWrongReplica } from '../../../rpc/client/master_client.js';
 import type { CatalogClient, GroupOfQueue } from '../catalog/catalog_client.js';
 import type { QueueConnection } from '../connection/connection.js';
-import { LostDeliveriesError, type MasterSubscription, type OwnStore, PRESENT_MS } from '../connection/direct_calls.js';
+import { LostDeliveriesError } from '../connection/direct_calls.js';
+import { ChannelOffer } from './channel_offer.js';
 import { ChannelPolicy, channelCount } from './channel_policy.js';
-import { type ChannelHost, Channels, type Limit } from './channels.js';
-import type { Leases, ReceiveOptions, Receiver } from './receiver.js';
+import { type ChannelHost, Channels } from './channels.js';
+import { Credit, type Limit } from './credit.js';
+import { type OwnMaster, OwnMasterStay } from './own_master.js';
+import { noneIfAborted } from './receive.js';
+import type { ReceiveOptions } from './receive_options.js';
+import type { Delivery, Leases } from './received_messages.js';
+import type { Receiver } from './receiver.js';
+import { RequestIds } from './request_ids.js';
 
-/** Each receive at another node waits this long. */
-const RELAY_WAIT_MS = 30_000;
-/** A subscription fails after this long without a master. Its node may be cut off, although it answers pings. */
+/** The longest wait of one receive. The subscription then begins another one. */
+const RECEIVE_WAIT_MS = 30_000;
+/**
+ * A subscription to a queue with one partition fails after this long without a master, so that its worker tries another
+ * node. This one may be cut off, although it answers pings.
+ */
 const MASTER_WAIT_MS = 5_000;
-/** A longer request id leaves no room for the numbers of a channel and its deliveries. */
-const CHANNEL_ID_BYTES_MAX = 200;
 
 /** Options of a subscription. `max` is its first limit. */
 export interface SubscriptionOptions
@@ -37,7 +72,7 @@ export interface SubscriptionOptions
    * Returns the master of a partition if it runs on this thread.
    * @default the client's own store
    */
-  readonly ownMaster?: (target: QueueTarget) => Pick<OwnStore, 'subscribe'> | undefined;
+  readonly ownMaster?: (target: QueueTarget) => OwnMaster | undefined;
 }
 
 /** The parts of a client that its subscriptions use. */
@@ -47,22 +82,26 @@ export interface SubscriptionClient {
   readonly receiver: Receiver;
 }
 
-/** The leases that a subscription has got at once. */
-export interface Delivery extends Omit<Leases, 'since_ms'> {
-  /** The leases began at least `waited_ms` after this limit arrived. */
-  readonly limit: number;
-  readonly waited_ms: number;
-  /** Offers the worker this many channels. See `Subscription.acceptChannels`. */
-  readonly channels?: number | undefined;
-  /** The channel whose next request id the leases have, from 1. The last delivery never has one. */
-  readonly channel?: number | undefined;
-}
+type State =
+  /** `wake` is set while the subscription waits for credit or for `resume`. */
+  | { readonly name: 'idle'; readonly wake?: () => void }
+  | { readonly name: 'at_own_master'; readonly stay: OwnMasterStay }
+  | { readonly name: 'in_channels'; readonly channels: Channels }
+  | { readonly name: 'receiving' | 'ended' };
 
-/**
- * Leases messages until a worker has as many as its limit says, and continues when the limit rises. If this node leads
- * the queue's only partition, the master keeps the credit. Otherwise it stays here, and each delivery is a receive.
- * Several of those wait at once if the worker has accepted channels.
- */
+const IDLE: State = { name: 'idle' };
+const RECEIVING: State = { name: 'receiving' };
+
+/** What is known about the request id of the next delivery. The end of a receive resolves the last two cases. */
+type NextId =
+  /** The id has no leases. */
+  | 'unused'
+  /** An earlier request may have had the id, so a receive must look for its leases before channels may open. */
+  | 'maybe_used'
+  /** Also, the own master has failed during a lease. The subscription must not end as if it had leased nothing. */
+  | 'maybe_leased';
+
+/** One worker's subscription to one lease group. The caller runs it once, and reports what the worker does. */
 export class Subscription {
   readonly #connection: QueueConnection;
   readonly #catalog: CatalogClient;
@@ -70,126 +109,115 @@ export class Subscription {
   readonly #queue: string;
   readonly #group: string;
   readonly #options: SubscriptionOptions;
-  /** A repeated subscription looks for the leases of lost deliveries. That is slow, so it ends at its first limit. */
   readonly #is_repeated: boolean;
-  readonly #interruption = new AbortController();
-  /** The id of the next delivery, and whether an earlier request may have leases under it. */
-  #request_id: string;
-  #is_in_doubt: boolean;
-  /** Whether this node's master has failed during a lease, and no later master has said what became of it. */
-  #may_have_leases = false;
-  /** Whether the subscription has already waited at a master, or got messages. */
-  #has_waited = false;
-  #limit: number;
-  #delivered = 0;
-  /** When the limit arrived, and when it last rose, by the monotonic clock. */
-  #limit_ms: number;
-  #raised_ms = Number.NEGATIVE_INFINITY;
-  /** Whether a delivery awaits `resume`. */
-  #is_paused = false;
-  /** The subscription at this node's master, and the number of messages that were delivered before it. */
-  #own: { readonly subscription: MasterSubscription; readonly offset: number } | undefined;
-  #wake: () => void = ignore;
+  readonly #credit: Credit;
+  readonly #ids: RequestIds;
+  readonly #offer: ChannelOffer;
   readonly #policy: ChannelPolicy;
-  /** The number of channels that the worker was offered, and once it has accepted them, their next request ids. */
-  #offered: number | undefined;
-  #channel_ids: string[] | undefined;
-  /** The channels that were opened last, and the error with which they have ended the subscription. */
-  #channels: Channels | undefined;
+  readonly #interruption = new AbortController();
+  #state = IDLE;
+  #next_id: NextId;
+  /** The channels that were opened last. After they have closed, they may still be finding or releasing leases. */
+  #last_channels: Channels | undefined;
+  /** The error with which channels have ended the subscription. */
   #failure: { readonly error: unknown } | undefined;
 
   constructor({ connection, catalog, receiver }: SubscriptionClient, queue: string, options: SubscriptionOptions) {
+    const { request_id, per_key = 1 } = options;
     this.#connection = connection;
     this.#catalog = catalog;
     this.#receiver = receiver;
     this.#queue = queue;
     this.#group = options.group ?? DEFAULT_GROUP;
     this.#options = options;
-    this.#is_repeated = options.request_id !== undefined && options.repeated !== false;
-    this.#is_in_doubt = this.#is_repeated;
-    this.#request_id = options.request_id || receiver.newRequestId();
+    this.#is_repeated = request_id !== undefined && options.repeated !== false;
+    this.#next_id = this.#is_repeated ? 'maybe_used' : 'unused';
+    this.#credit = new Credit(connection.environment, options.max ?? 1);
+    this.#ids = new RequestIds(request_id || receiver.newRequestId());
+    // A channel has only a part of the credit, which would cut a key's run of messages short.
+    const allows_channels = per_key <= 1 && !this.#is_repeated && options.onDelivery !== undefined;
+    this.#offer = new ChannelOffer(allows_channels ? request_id : undefined);
     this.#policy = new ChannelPolicy(connection.environment);
-    this.#limit = options.max ?? 1;
-    this.#limit_ms = connection.environment.monotonic_ms();
   }
 
   /** Whether the subscription may lease messages now. */
   get is_waiting(): boolean {
-    return !this.#is_paused && this.#limit > this.#delivered;
+    return !this.#credit.is_writing && this.#credit.available > 0;
   }
 
   /** Takes the number of messages that the subscription may deliver in all. A lower one than before changes nothing. */
   raise(limit: number): void {
-    if (limit <= this.#limit || this.#is_repeated) return;
-    this.#limit = limit;
-    this.#raised_ms = this.#connection.environment.monotonic_ms();
-    this.#limit_ms = this.#raised_ms;
-    this.#own?.subscription.raise(limit - this.#own.offset);
-    this.#wake();
+    if (this.#is_repeated || !this.#credit.raise(limit)) return;
+    if (this.#state.name === 'at_own_master') this.#state.stay.raise();
+    else this.#wake();
   }
 
   /** Takes the worker's promise to release the lost deliveries of the offered channels. Any other count is ignored. */
   acceptChannels(count: number): void {
-    if (count === this.#offered) this.#channel_ids ??= channelRequestIds(this.#options.request_id ?? '', count);
+    this.#offer.accept(count);
   }
 
   /** Reports that a delivery has left with this many messages. A worker that does not read gets no further leases. */
   resume(count: number): void {
-    this.#delivered += count;
-    this.#is_paused = false;
-    this.#own?.subscription.resume(count);
-    this.#wake();
+    this.#credit.endDelivery(count);
+    if (this.#state.name === 'at_own_master') this.#state.stay.resume(count);
+    else this.#wake();
   }
 
   /** Makes `run` end soon. */
   interrupt(): void {
     this.#interruption.abort();
-    this.#own?.subscription.cancel();
-    if (this.#is_paused) this.#own?.subscription.resume(0);
-    this.#wake();
+    if (this.#state.name === 'at_own_master') this.#state.stay.cancel();
+    else this.#wake();
   }
 
-  /** Delivers messages, and resolves to the last delivery, if there is one. Rejects as a receive does. */
+  /**
+   * Delivers messages, and resolves to the last delivery. Resolves to undefined if it is interrupted and has left no
+   * lease behind. If it may have, it rejects with LostDeliveriesError. It also rejects whenever a receive does.
+   */
   async run(): Promise<Delivery | undefined> {
-    const last = await this.#deliverAll().finally(() => this.#channels && this.#interruption.abort());
-    // A worker searches its channels after a last delivery too.
+    const last = await this.#deliverAll().finally(() => this.#end());
+    // After a last delivery, the worker searches its channels anyway.
     if (last !== undefined) return last;
     if (this.#failure !== undefined) throw this.#failure.error;
-    // An empty last reply would keep the worker from looking for those leases, and their expiry would count an attempt.
-    if (!this.#may_have_leases && !this.#channels?.may_have_leases) return undefined;
-    throw new LostDeliveriesError();
+    // After an empty last reply, the worker would not look for leases, and their expiry would count an attempt.
+    if (this.#next_id === 'maybe_leased' || this.#last_channels?.may_have_leases) throw new LostDeliveriesError();
+    return undefined;
   }
 
+  /** Each round of the loop leaves the state `idle` once, and returns to it. */
   async #deliverAll(): Promise<Delivery | undefined> {
     const { signal } = this.#interruption;
-    // After a failure at this node's master, a receive finds the next master, a newer queue, or the right error.
-    for (let has_failed = false; ; ) {
+    let was_at_own_master = false;
+    for (;;) {
       while (!signal.aborted && !this.is_waiting) await this.#nextChange();
       const target = signal.aborted ? undefined : await this.#findGroup();
       if (target === undefined || signal.aborted) return undefined;
-      const own: Pick<OwnStore, 'subscribe'> | undefined = has_failed ? undefined : this.#ownMaster(target);
-      const last = await (own === undefined ? this.#relay(target) : this.#subscribe(own, target));
+      const master: OwnMaster | undefined = was_at_own_master ? undefined : this.#ownMaster(target);
+      const last = await (master === undefined ? this.#relay(target) : this.#stayAt(master, target));
       if (last !== undefined || signal.aborted) return last;
-      has_failed = own !== undefined;
-      this.#has_waited = true;
+      this.#state = IDLE;
+      was_at_own_master = master !== undefined;
+      this.#credit.noteWait();
     }
   }
 
-  get #credit(): number {
-    return Math.min(this.#limit - this.#delivered, BATCH_MESSAGES_MAX);
+  #end(): void {
+    this.#state = { name: 'ended' };
+    // Closed channels retry their searches and releases until this signal fires.
+    if (this.#last_channels !== undefined) this.#interruption.abort();
   }
 
-  /** A worker that has been silent must confirm even a lease that comes at once. */
-  get #is_silent(): boolean {
-    return this.#has_waited && !this.#wasPresent(this.#connection.environment.monotonic_ms());
+  #nextChange(): Promise<void> {
+    return new Promise((wake) => {
+      this.#state = { name: 'idle', wake };
+    });
   }
 
-  /** Returns the master of the queue's only partition, if it runs on this thread. */
-  #ownMaster(target: GroupOfQueue): Pick<OwnStore, 'subscribe'> | undefined {
-    // A pub may gain partitions.
-    if (target.queue.partitions.length !== 1 || target.queue.pub_id !== 0) return undefined;
-    const { ownMaster = (address) => this.#connection.ownMaster(address) } = this.#options;
-    return ownMaster(this.#connection.targetOf({ index: 0, ...target }));
+  /** Acts on a change of the credit or an interruption. A receive in progress keeps the credit with which it began. */
+  #wake(): void {
+    if (this.#state.name === 'idle') this.#state.wake?.();
+    else if (this.#state.name === 'in_channels') this.#state.channels.advance();
   }
 
   #findGroup(): Promise<GroupOfQueue | undefined> {
@@ -197,61 +225,44 @@ export class Subscription {
     return this.#catalog.withGroup(this.#queue, this.#group, options, async (found) => found).catch(noneIfAborted);
   }
 
-  #nextChange(): Promise<void> {
-    return new Promise((resolve) => {
-      this.#wake = resolve;
-    });
+  /** Returns the master of the queue's only partition, if it runs on this thread. */
+  #ownMaster(target: GroupOfQueue): OwnMaster | undefined {
+    // A pub may gain partitions.
+    if (target.queue.partitions.length !== 1 || target.queue.pub_id !== 0) return undefined;
+    const { ownMaster = (address) => this.#connection.ownMaster(address) } = this.#options;
+    return ownMaster(this.#connection.targetOf({ index: 0, ...target }));
   }
 
-  /** Resolves once the master's subscription has ended, to the last delivery if that has ended it. */
-  #subscribe(own: Pick<OwnStore, 'subscribe'>, target: GroupOfQueue): Promise<Delivery | undefined> {
+  /** The state `at_own_master`. */
+  #stayAt(master: OwnMaster, target: GroupOfQueue): Promise<Delivery | undefined> {
     const { per_key = 1, lease_ms, worker, stable_keys } = this.#options;
-    const [offset, max] = [this.#delivered, this.#credit];
-    const waited_ms = Number(this.#is_silent);
-    const request_id = this.#request_id;
     const request = {
       target: this.#connection.targetOf({ index: 0, ...target }),
-      max,
+      max: this.#credit.available,
       per_key,
       lease_ms,
-      request_id,
-      waited_ms,
+      request_id: this.#ids.next,
+      // Any wait makes the master ask for a confirmation.
+      waited_ms: this.#credit.is_silent ? 1 : 0,
       worker: worker?.name,
       confirms: true,
       stable_keys,
     };
-    const first_limit = this.#limit;
-    // The master measures the wait under this limit only from now on.
-    const earlier_ms = Math.floor(this.#connection.environment.monotonic_ms() - this.#limit_ms);
+    const stay = new OwnMasterStay({
+      environment: this.#connection.environment,
+      credit: this.#credit,
+      target,
+      // The master advances its own copy of the request id in the same way.
+      take: (delivery) => this.#take(delivery, this.#ids.next),
+      onFailure: (failure) => {
+        // An interrupted stay waits only for a lease that is in progress, so that lease is what has failed.
+        const may_have_leased = this.#interruption.signal.aborted || isOutcomeUnknown(failure);
+        this.#next_id = may_have_leased ? 'maybe_leased' : 'maybe_used';
+      },
+    });
     const receives = this.#receiver.countWorker(target, worker);
-    this.#wake = ignore;
-    return new Promise<Delivery | undefined>((resolve, reject) => {
-      const onDelivery = (reply: LeaseResponse, own_limit: number): void => {
-        const confirm = subscription && reply.needs_confirmation ? confirmation(subscription, reply) : undefined;
-        const limit = Math.max(first_limit, own_limit + offset);
-        const waited_ms = reply.waited_ms + (limit === first_limit ? earlier_ms : 0);
-        const last = this.#take({ target, index: 0, reply, confirm, limit, waited_ms });
-        if (last === undefined) return;
-        resolve(last);
-        subscription?.cancel();
-        subscription?.resume(0);
-      };
-      const onEnd = (failure: QueueError | number | undefined): void => {
-        this.#own = undefined;
-        if (failure instanceof LostDeliveriesError) reject(failure);
-        if (failure !== undefined) {
-          this.#is_in_doubt = true;
-          // A cancellation waits only for a lease that is in progress.
-          this.#may_have_leases = this.#interruption.signal.aborted || isOutcomeUnknown(failure);
-        }
-        resolve(undefined);
-      };
-      const subscription = own.subscribe(request, { onDelivery, onEnd });
-      if (subscription === undefined) return resolve(undefined);
-      this.#own = { subscription, offset };
-      subscription.start();
-      if (this.#limit - offset > max) subscription.raise(this.#limit - offset);
-    }).finally(() => {
+    this.#state = { name: 'at_own_master', stay };
+    return stay.run(master, request).finally(() => {
       if (receives !== undefined) receives.active -= 1;
     });
   }
@@ -259,139 +270,135 @@ export class Subscription {
   /** Runs the channels if they are due, and otherwise one receive. */
   #relay(target: GroupOfQueue): Promise<Delivery | undefined> {
     const { delay_ms } = this.#policy;
-    // A receive at the only partition needs just one commit too, so the channels can wait for its delivery.
-    const wait_ms = target.queue.partitions.length === 1 ? RELAY_WAIT_MS : Math.min(delay_ms, RELAY_WAIT_MS);
-    if (delay_ms > 0) return this.#receive(wait_ms);
+    if (delay_ms > 0) {
+      // The receive ends when the channels are due. At the only partition it is as fast as they are, so it goes on.
+      const has_one_partition = target.queue.partitions.length === 1;
+      return this.#receive(has_one_partition ? RECEIVE_WAIT_MS : Math.min(delay_ms, RECEIVE_WAIT_MS));
+    }
     this.#policy.reset();
-    const ids = this.#channel_ids ?? [];
-    const count = channelCount(target.queue, Math.min(this.#credit, ids.length));
-    const may_open = count > 0 && !this.#is_in_doubt && !this.#channels?.may_have_leases;
-    if (may_open && this.#receiver.admitChannels(target)) return this.#runChannels(target, ids, count);
-    if (may_open) this.#policy.suspend();
-    return this.#receive(RELAY_WAIT_MS);
+    const ids = this.#offer.accepted_ids ?? [];
+    const count = channelCount(target.queue, Math.min(this.#credit.available, ids.length));
+    if (count > 0 && this.#next_id === 'unused' && !this.#last_channels?.may_have_leases) {
+      if (this.#receiver.channel_calls.admit(target)) return this.#runChannels(target, ids.slice(0, count));
+      this.#policy.suspend();
+    }
+    return this.#receive(RECEIVE_WAIT_MS);
   }
 
-  async #runChannels(target: GroupOfQueue, request_ids: string[], count: number): Promise<undefined> {
+  /** The state `in_channels`. Channels never make the last delivery. */
+  async #runChannels(target: GroupOfQueue, ids: readonly RequestIds[]): Promise<undefined> {
     const { lease_ms, worker, stable_keys } = this.#options;
     const subscription_id = this.#receiver.newRequestId();
     const host: ChannelHost = {
       environment: this.#connection.environment,
-      receiver: this.#receiver,
+      calls: this.#receiver.channel_calls,
       policy: this.#policy,
+      credit: this.#credit,
       target,
       request: { per_key: 1, lease_ms, worker: worker?.name, confirms: true, subscription_id, stable_keys },
-      request_ids,
       master_wait_ms: target.queue.partitions.length === 1 ? MASTER_WAIT_MS : undefined,
       signal: this.#interruption.signal,
-      limit: () => ({ limit: this.#limit, at_ms: this.#limit_ms }),
-      credit: () => this.#credit,
-      isPaused: () => this.#is_paused,
-      isSilent: () => this.#is_silent,
       deliver: (leases, limit, channel) => {
+        // Once this node has become the leader, a stay at its master is cheaper.
         if (this.#ownMaster(target) !== undefined) channels.close();
-        this.#is_paused = true;
-        this.#options.onDelivery?.(this.#toDelivery(leases, limit, { channel }));
+        this.#passOn(this.#toDelivery(leases, limit, { channel }));
       },
       fail: (error) => {
         this.#failure ??= { error };
         this.interrupt();
       },
     };
-    const channels = new Channels(host, count);
-    const advance = (): void => channels.advance();
+    const channels = new Channels(host, ids);
     const receives = this.#receiver.countWorker(target, worker);
-    this.#channels = channels;
-    this.#wake = advance;
+    this.#last_channels = channels;
+    this.#state = { name: 'in_channels', channels };
     await channels.run();
-    this.#receiver.noteClosedChannels(target);
-    this.#wake = ignore;
+    this.#receiver.channel_calls.noteClosed(target);
     this.#policy.reset();
     if (receives !== undefined) receives.active -= 1;
     return undefined;
   }
 
+  /** The state `receiving`. */
   async #receive(wait_ms: number): Promise<Delivery | undefined> {
     const { per_key, lease_ms, worker, joins_partitions, stable_keys } = this.#options;
-    const limit = { limit: this.#limit, at_ms: this.#limit_ms };
-    // biome-ignore format: the fields share lines.
+    const { signal } = this.#interruption;
+    const limit = this.#credit.latest;
     const options = {
-      group: this.#group, max: this.#credit, per_key, lease_ms, worker, request_id: this.#request_id,
-      repeated: this.#is_in_doubt, wait_ms, master_wait_ms: MASTER_WAIT_MS,
-      has_waited: this.#is_silent, signal: this.#interruption.signal, joins_partitions,
-      asks_at_end: wait_ms === RELAY_WAIT_MS, stable_keys,
+      group: this.#group,
+      max: this.#credit.available,
+      per_key,
+      lease_ms,
+      worker,
+      request_id: this.#ids.next,
+      repeated: this.#next_id !== 'unused',
+      wait_ms,
+      master_wait_ms: MASTER_WAIT_MS,
+      has_waited: this.#credit.is_silent,
+      signal,
+      joins_partitions,
+      // A shorter wait ends because the channels are due, and they ask every partition anyway.
+      asks_at_end: wait_ms === RECEIVE_WAIT_MS,
+      stable_keys,
     };
+    this.#state = RECEIVING;
     const leases = await this.#receiver.lease(this.#queue, options).catch(noneIfAborted);
-    this.#is_in_doubt = this.#is_repeated;
-    this.#may_have_leases &&= leases === undefined && this.#interruption.signal.aborted;
+    // The receive has found any earlier leases of the id, unless an interruption has cut it short.
+    if (leases !== undefined || !signal.aborted) this.#next_id = this.#is_repeated ? 'maybe_used' : 'unused';
     if (leases === undefined) return undefined;
-    const channels = this.#offerChannels(leases.target);
-    if (channels !== undefined || this.#channel_ids !== undefined) {
-      const { messages, available } = leases.reply;
-      const has_backlog = messages.length >= (available > 0 ? options.max : this.#credit);
-      this.#policy.noteDelivery(messages.length, has_backlog);
-    }
-    return this.#take(this.#toDelivery(leases, limit, { channels }));
+    const channels = this.#planChannels(leases, options.max);
+    return this.#take(this.#toDelivery(leases, limit, { channels }), options.request_id);
   }
 
-  /** Returns the number of channels to offer with a delivery. A subscription makes at most one offer. */
-  #offerChannels({ queue }: GroupOfQueue): number | undefined {
-    const { request_id, per_key = 1, onDelivery } = this.#options;
-    if (this.#offered !== undefined || this.#is_repeated || onDelivery === undefined) return undefined;
-    // A part of the credit would cut a key's run of messages short.
-    if (per_key > 1 || !request_id || Buffer.byteLength(request_id) > CHANNEL_ID_BYTES_MAX) return undefined;
-    this.#offered = channelCount(queue, this.#credit) || undefined;
+  /** Tells the policy what a receive of up to `max` messages has got. Returns the number of channels to offer with it. */
+  #planChannels({ target, reply }: Leases, max: number): number | undefined {
+    const offered = this.#offer.make(target.queue, this.#credit.available);
     // The stores' answers then arrive before the channels are due.
-    if (this.#offered !== undefined) this.#receiver.checkChannelSupport(queue);
-    return this.#offered;
+    if (offered !== undefined) this.#receiver.channel_calls.checkSupport(target.queue);
+    if (offered !== undefined || this.#offer.accepted_ids !== undefined) {
+      // The worker is behind if the receive was full and left messages, or if it has used up all of the credit.
+      const has_backlog = reply.messages.length >= (reply.available > 0 ? max : this.#credit.available);
+      this.#policy.noteDelivery(reply.messages.length, has_backlog);
+    }
+    return offered;
   }
 
+  /** The gateway confirms the leases itself if the worker had just raised its limit when they began. */
   #toDelivery(
     leases: Leases,
     { limit, at_ms }: Limit,
     { channel, channels }: Pick<Delivery, 'channel' | 'channels'>,
   ): Delivery {
     const { target, index, indexes, reply, since_ms } = leases;
-    const is_present = this.#wasPresent(since_ms);
+    const is_present = this.#credit.wasPresent(since_ms);
     if (is_present) leases.confirm?.();
     const confirm = is_present ? undefined : leases.confirm;
     const waited_ms = Math.max(0, Math.floor(since_ms - at_ms));
     return { target, index, indexes, reply, confirm, limit, waited_ms, channel, channels };
   }
 
-  /** Passes a delivery on, or returns it if it is the last. */
-  #take(delivery: Delivery): Delivery | undefined {
-    const { onDelivery } = this.#options;
+  /** Passes on a delivery that was leased under `request_id`, or returns it if it is the last. */
+  #take(delivery: Delivery, request_id: string): Delivery | undefined {
     const { messages } = delivery.reply;
-    // A lost delivery may exceed a resumed subscription's credit. The rest is not released: another stream may have it.
-    if (messages.length > this.#credit) messages.length = this.#credit;
-    // A worker pauses for a message to isolate, so it could start no further one.
-    const is_last = messages[0]?.isolate || (this.#is_repeated && this.#delivered + messages.length >= this.#limit);
-    if (is_last || onDelivery === undefined || this.#interruption.signal.aborted) return delivery;
-    this.#request_id = nextRequestId(this.#request_id);
-    this.#is_paused = true;
-    onDelivery(delivery);
+    const { available, delivered, latest } = this.#credit;
+    // The leases of an earlier request with this id may exceed the credit. The surplus is not released, because another
+    // stream may have delivered it.
+    if (messages.length > available) messages.length = available;
+    this.#ids.advance(request_id);
+    // A worker runs a message to isolate alone, so it could start no further one.
+    if (messages[0]?.isolate) return delivery;
+    if (this.#is_repeated && delivered + messages.length >= latest.limit) return delivery;
+    if (this.#options.onDelivery === undefined || this.#interruption.signal.aborted) return delivery;
+    this.#passOn(delivery);
     return undefined;
   }
 
-  #wasPresent(at_ms: number): boolean {
-    return at_ms - this.#raised_ms < PRESENT_MS;
+  #passOn(delivery: Delivery): void {
+    this.#credit.beginDelivery(delivery.reply.messages.length);
+    this.#options.onDelivery?.(delivery);
   }
-}
-
-/** The result keeps only the numbers of the leases in memory, because a slow client may confirm them late. */
-function confirmation(subscription: MasterSubscription, { messages }: LeaseResponse): () => void {
-  const leases = messages.map(({ lease }) => lease);
-  return () => subscription.confirm(leases);
 }
 
 function isOutcomeUnknown(failure: QueueError | number): boolean {
   return failure instanceof QueueError ? failure.outcome_unknown : !isWrongReplica(failure);
 }
-
-/** A receive is aborted if its client hangs up or its gateway closes. It then holds no lease. */
-export function noneIfAborted(error: unknown): undefined {
-  if (error instanceof PhxError && error.code === 'ABORTED') return undefined;
-  throw error;
-}
-
-function ignore(): void {}

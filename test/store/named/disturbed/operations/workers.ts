@@ -1,7 +1,8 @@
 /** The operations in which workers and waiting callers take part. */
 import { sleep } from '../../../../../src/ts/common/time/environment.js';
 import { hasReason } from '../../../../../src/ts/protocol/queues/errors.js';
-import type { ReceivedMessage, ReceiveOptions } from '../../../../../src/ts/store_client/queues/receiving/receiver.js';
+import type { ReceiveOptions } from '../../../../../src/ts/store_client/queues/receiving/receive_options.js';
+import type { ReceivedMessage } from '../../../../../src/ts/store_client/queues/receiving/received_messages.js';
 import { receiptsOf } from '../../fixture.js';
 import type { Entry } from '../census.js';
 import { HOUR_MS, isTarget, kindOf, readyIn, type Scene } from '../scene.js';

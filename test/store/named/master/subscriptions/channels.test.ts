@@ -6,7 +6,7 @@ import { PhxError } from '../../../../../src/ts/errors.js';
 import { decode } from '../../../../../src/ts/protocol/messages.js';
 import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
 import { handleWatch } from '../../../../../src/ts/store/named/master/methods/watch.js';
-import type { Delivery } from '../../../../../src/ts/store_client/queues/receiving/subscription.js';
+import type { Delivery } from '../../../../../src/ts/store_client/queues/receiving/received_messages.js';
 import { like } from '../../../../support/like.js';
 import { startVirtual } from '../../../../support/virtual_store.js';
 import { TOPIC_ID } from '../../../requests.js';

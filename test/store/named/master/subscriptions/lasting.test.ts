@@ -69,6 +69,21 @@ test('the wait that a delivery reports includes the time before its own node bec
   t.true(waited_ms >= 30_500 && waited_ms <= 31_000, String(waited_ms));
 });
 
+for (const partitions of [1, 4]) {
+  test(`a subscription to ${partitions} partitions outlasts a search that cancels its next request id`, async (t) => {
+    const { clock, client, run } = startVirtual(t, 1, 4);
+    await run(client.catalog.createQueue('q', { partitions }));
+    const running = client.subscribe('q', { request_id: 'w', repeated: false }).run();
+    const search = () => run(client.receive('q', { request_id: 'w', cancel: true }));
+    await clock.advance(500);
+    t.deepEqual(await search(), []);
+    await clock.advance(500);
+    await run(sendAll(client, 'q', message('a')));
+    t.is(typeof (await run(running))?.confirm, 'function');
+    t.is((await search()).length, 1);
+  });
+}
+
 test("subscriptions beyond the number that their own node's master holds share a watch, and get their messages", async (t) => {
   const { clock, store, client, run } = startVirtual(t);
   await run(client.catalog.createQueue('q'));
