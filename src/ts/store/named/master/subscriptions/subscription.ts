@@ -17,28 +17,28 @@
  *
  * Apart from `in_line`, a state describes the oldest command.
  *
- *   State       Event                                                Next state
- *   idle        It has credit, and the look-up finds leases          committing
- *   idle        It has credit otherwise                              in_line
- *   idle        It is cancelled, or the master refuses it            ended
- *   in_line     It gets an allotment, and proposes a command         committing
- *   in_line     `cancel`, `lookUp`, or one of its commands ends      idle, or committing if it has a command
- *   committing  It has credit, is not cancelled, and may overlap     in_line
- *   committing  The oldest command has leases                        reading
- *   committing  The oldest command is empty                          (release) idle, under the same id
- *   reading     The reply is ready                                   sent; (release) if it is cancelled, or if the reply
- *                                                                    has more messages than the command asked for
- *   reading     The reply is empty                                   (release) idle, under the same id
- *   committing,
- *   reading     The command or the read fails                        (release) ended, with that error
- *   sent        `resume`                                             idle, or committing if it has a later command;
- *                                                                    (release) if it is cancelled
- *   releasing   The release succeeds                                 the state that follows "(release)" in its row
- *   releasing   The release fails, or its outcome is unknown         ended, with LostDeliveriesError
+ *   State       Event                                                   Next state
+ *   idle        It has credit, and a look-up returns a promise          committing
+ *   idle        It has credit otherwise                                 in_line
+ *   idle        It is cancelled, or the master refuses it               ended
+ *   in_line     It gets an allotment, and proposes a command            committing
+ *   in_line     `cancel`, `lookUp`, or one of its commands ends         idle, or committing if it has a command
+ *   committing  It has credit, is not cancelled, and may overlap        in_line
+ *   committing  The oldest command has leases                           reading
+ *   committing  The oldest command is empty                             release, then idle under the same id
+ *   committing  The oldest command fails                                release, then ended with that error
+ *   reading     The reply is ready                                      sent
+ *   reading     It is ready after `cancel`, or exceeds the allotment    release, then sent
+ *   reading     The reply is empty                                      release, then idle under the same id
+ *   reading     The read fails                                          release, then ended with that error
+ *   sent        `resume`                                                idle, or committing if it has a later command
+ *   sent        `resume` after a cancellation                           release, then idle, and at once ended
+ *   releasing   The release succeeds                                    the state that follows "release, then"
+ *   releasing   The release fails, or its outcome is unknown            ended with LostDeliveriesError
  *
- * "(release)" gives back the leases of the later commands, and passes through `releasing` if there are any. A stall
- * timer may also start that release during `reading` or `sent`, and the next transition then waits for it in the same
- * way. A cancellation is no state: it only prevents new commands, and the oldest command is still delivered.
+ * "Release" gives back the leases of the later commands, and passes through `releasing` if there are any. A stall timer
+ * may also start that release during `reading` or `sent`, and the next transition then waits for it in the same way. A
+ * cancellation is not a state: it only prevents new commands, and the oldest command is still delivered.
  */
 import { tryPromise } from '../../../../common/promises/try_promise.js';
 import { nextRequestId } from '../../../../common/stream/stream_versions.js';
@@ -229,7 +229,7 @@ export class Subscription implements MasterSubscription, Demand {
     const request = this.#request;
     this.#since_ms ??= this.#now();
     try {
-      // A look-up proposes a command, and so gives a promise, only if the id may have leases.
+      // Usually the id has no leases, and the look-up says so at once. With a rate limit it always returns a promise.
       const earlier = this.#must_look_up && this.#tools.leasing.grant(this.#target, request, this.#digest, 0, false);
       this.#must_look_up = false;
       if (earlier instanceof Promise) this.#track(earlier, request.request_id, this.#digest, undefined);
