@@ -42,7 +42,7 @@ const OF_MOVES: readonly Bug[] = [
     /rate limit continues/],
   ['forgotten changes count as new', 'store/named/replicated/changes/records.js', 'selected.forgotten_ms = this.forgotten_ms;', '',
     /takes over the source/],
-  ['forgotten producers count as new', 'store/shared/producer_sequences.js', 'this.#shares.noteForgotten(owner, forgotten_ms)', '',
+  ['forgotten producers count as new', 'store/shared/producer_sequences.js', 'this.#quotas.noteForgotten(owner, forgotten_ms)', '',
     /takes over the source/],
   ['a late open succeeds', APPLY, 'move.epoch < arrival.move.epoch', 'false',
     /a step of an earlier epoch/],
