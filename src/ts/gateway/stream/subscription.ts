@@ -10,6 +10,7 @@
  * | subscribed | A delivery has been written, and the checks pass                  | subscribed                    |
  * |            | A delivery cannot be encoded, or a check fails                    | failed                        |
  * |            | The `Subscription` ends, for example after CANCEL or a lost write | (end) with messages, or empty |
+ * |            | The `Subscription` fails, for example without a master            | (end) with its error          |
  * | failed     | The interrupted `Subscription` ends                               | (end) with messages, or error |
  *
  * The last reply has the messages of a last delivery even after a failure, because an error would leave them leased.

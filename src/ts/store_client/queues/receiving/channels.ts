@@ -31,6 +31,7 @@
  * |           | The receive ends without messages, is refused, or fails          | idle       |
  * |           | No master has replied, but a call may have leased messages       | searching  |
  * | searching | The master has cancelled the request, and returned its leases    | as above   |
+ * |           | The search fails, and `#retry` does not repeat it                | idle       |
  * | arrived   | The worker can take a delivery, which uses up the request id     | idle       |
  * |           | The subscription is interrupted, or the channels are closed      | releasing  |
  * | releasing | The release succeeds. The request id will be used again.         | idle       |

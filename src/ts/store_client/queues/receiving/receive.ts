@@ -26,7 +26,7 @@
  * | looking_up | The request id has leases                                    | (end)                                 |
  * |            | It has none                                                  | the state that was due                |
  *
- * (1) If a call without a reply may have leased messages, `looking_up` comes first.
+ * (1) If the master has not replied, and a call or an earlier request may have leased messages, `looking_up` comes first.
  *
  * A receive with the option `cancel` has no states. It only ends the earlier attempts of its id, and returns their leases.
  */

@@ -10,7 +10,7 @@
  * |---------------|------------------------------------------------------------------------|---------------|
  * | idle          | There is credit, the last delivery has been written, and               |               |
  * |               | - this node leads the queue's only partition                           | at_own_master |
- * |               | - or else the worker has accepted channels, and `ChannelPolicy` agrees | in_channels   |
+ * |               | - or else the worker has accepted channels, and they may open (4)      | in_channels   |
  * |               | - or else                                                              | receiving     |
  * | at_own_master | The master refuses or ends the stay, for example at a failover         | idle (1)      |
  * | in_channels   | The channels have closed                                               | idle          |
@@ -21,6 +21,8 @@
  * (2) A delivery is the last if it has a message to isolate, if it fills the limit of a repeated subscription, if it
  *     follows `interrupt`, or if the caller has passed no `onDelivery`. `run` returns it.
  * (3) The subscription first awaits its calls in progress, because they may have leased messages.
+ * (4) `ChannelPolicy` agrees, the credit suffices, the stores support channels, the gateway has room for them, and
+ *     neither the next request id nor an earlier channel may still have leases.
  *
  * A worker whose stream has broken subscribes again with the first request id that it has not seen. Such a *repeated*
  * subscription returns the leases of the lost deliveries. Looking for them is slow, so it ignores any higher limit,

@@ -10,7 +10,8 @@
  * Whenever a waiter enters or messages may have become ready, the line makes one pass, longest-waiting first. Each
  * subscription whose partition has free messages gets an even part of them, and leaves. The first watch that has
  * something to report is woken, and the pass stops there. The line then gives that gateway a turn in which to lease,
- * because the supply does not count what a watch was told, and one message would otherwise wake every waiter.
+ * because the supply does not count what a watch was told, and one message would otherwise wake every waiter. If that
+ * watch's idle workers compete with others, the watches of those are woken in the same turn, each with an allotment.
  *
  *   State          Event                                       Next state
  *   serving        `serve`, `enter` or the timer: a pass       serving, or watch_has_turn if the pass wakes a watch

@@ -15,7 +15,7 @@
  * Deliveries still leave one at a time, in order. The subscription releases the leases of its later commands whenever
  * it cannot deliver them soon under their ids.
  *
- * Apart from `in_line`, a state describes the oldest command.
+ * The states `committing`, `reading` and `sent` describe the oldest command. In `idle` there is no command.
  *
  *   State       Event                                                   Next state
  *   idle        It has credit, and a look-up returns a promise          committing
@@ -23,6 +23,7 @@
  *   idle        It is cancelled, or the master refuses it               ended
  *   in_line     It gets an allotment, and proposes a command            committing
  *   in_line     `cancel`, `lookUp`, or one of its commands ends         idle, or committing if it has a command
+ *   in_line     The store stops                                         the same as after `cancel`
  *   committing  It has credit, is not cancelled, and may overlap        in_line
  *   committing  The oldest command has leases                           reading
  *   committing  The oldest command is empty                             release, then idle under the same id
