@@ -149,6 +149,18 @@ test('the number of leases in progress is limited', async (t) => {
   t.is(worker.deliveries.flat().length, PENDING_LEASES_MAX + 2);
 });
 
+test('a subscription that finds no room to overlap its leases goes on after its next delivery', async (t) => {
+  const { store, log, worker, trickle, commits } = await start(t);
+  const { wait_limits } = store.queues.context.options;
+  const { waits_max } = wait_limits;
+  Object.assign(wait_limits, { waits_max: 0 });
+  await trickle(...unkeyed(3));
+  t.is(log.leases, 1);
+  Object.assign(wait_limits, { waits_max });
+  await commits(3);
+  t.deepEqual(worker.deliveries, [[1], [2, 3]]);
+});
+
 test('overlapping leases stay within the credit', async (t) => {
   const { worker, trickle, commits, attempts } = await start(t, { credit: 3 });
   await trickle(...unkeyed(5));
