@@ -17,10 +17,12 @@ A follower's *phase* says which request it makes next:
 | first              | Another message has replaced this one  | first, with that message's id        |
 | tagged, untagged   | Another message has replaced this one  | untagged, with that message's id     |
 | tagged, untagged   | A request fails because of an outage   | The same phase, one second later     |
+| first              | A request fails because of an outage   | first, and the iterator raises       |
 
-The iterator raises any other failure. In the phase `first` it also raises an outage, once the transport has given up
-its retries, so that a page shows an error instead of nothing. A failure leaves the follower as it was, so its caller
-may try again. The caller's time limit counts from the call of `follow`, and after it each request raises `timeout`.
+A request fails once the transport has given up its retries. The phase `first` raises an outage so that a web page that
+follows a job can show an error instead of nothing. Every phase raises all other failures. A failure leaves the follower
+as it was, so its caller may try again, within its time limit. That limit counts from the call of `follow`. After it,
+each call raises `timeout` without waiting for a reply, even if the message has ended meanwhile.
 
 The coroutines of this module run on the client's I/O thread, except for those of `AsyncStatuses`.
 """
@@ -49,7 +51,7 @@ Params = ParamSpec("Params")
 # The time between requests after an outage, and to a server that gives no tag and so cannot wait for a change.
 _UNTAGGED_POLL_S = 1.0
 # How long the transport retries a request beyond the time of a long poll. The follower then makes a new request, after
-# `poll` has returned and an event stream has had the chance to notice a closed page.
+# `Statuses.poll` has returned, so that a server of Server-Sent Events can notice that its browser has left.
 _RETRY_S = 5.0
 
 
@@ -91,6 +93,7 @@ class _StatusRequest:
             if self.phase != "tagged":
                 return await transport.request("GET", f"{path}/status?group={self.group}", until=until)
             query = urlencode({"group": self.group, "changed_from": self.tag})
+            # `transport.poll` adds `POLL_MS` to this time.
             return await transport.poll(f"{path}/status?{query}", POLL_MS, now() + _RETRY_S)
         except PhxQueueError as error:
             if error.code != "route_not_found":
@@ -134,7 +137,8 @@ async def _send_or_join(request: _StatusRequest) -> Json:
             del _requests[request]
             running.task.cancel()
     if isinstance(reply, PhxQueueError):
-        # Each follower raises its own copy, because raising an error changes its traceback.
+        # Each follower raises its own copy, because raising an error changes its traceback. A read has no effect, so
+        # the copy's `outcome_unknown` is False.
         raise with_outcome(reply, False)
     return reply
 
@@ -154,7 +158,7 @@ class Follower:
     """Follows a message in one group. Its caller alternates between `request` and `accept`.
 
     `path` is that of the queue. If `id` is None, the first request finds it with the URL `lookup`, which lacks only the
-    group. `limit_s` is the caller's time limit for all statuses together.
+    group. `limit_s` is the caller's time limit for all statuses together, and may be infinite.
     """
 
     def __init__(self, session: Session, path: str, group: str, id: str | None, lookup: str, limit_s: float) -> None:
@@ -170,7 +174,7 @@ class Follower:
         return "outcome" in (self._position.status or {})
 
     def request(self) -> Future[_Position]:
-        """Starts the next request. Only `accept` moves the follower on, so a cancelled wait loses no status."""
+        """Starts the next request. Only `accept` moves the follower on, so a cancelled wait leaves it as it was."""
         return self._session.call(functools.partial(self._advance_in_time, self._position), is_poll=True)
 
     def accept(self, position: _Position) -> GroupStatus | None:

@@ -4,35 +4,39 @@
  * In the normal case, the call inserts the claim into the inbox's table, calls `work`, confirms that the transaction can still
  * commit, and resolves to true. The application then commits the claim together with the writes. A later delivery finds the
  * claim, and resolves to false without calling `work`. The rest of this file keeps a claim from committing without all of
- * its work, and a message from being acknowledged after its writes were lost.
+ * its work, and a message from being acknowledged after its writes were lost. The exception is an error of `work` itself:
+ * a handler that catches it, as for a declined payment, has chosen to finish the message without those writes.
  *
  * Terms:
+ * - A claim is *named* if the caller has given it a name, so that one message can have several. Otherwise its name is ''.
  * - A *marker* is a random text that a claim appends to a setting of its transaction. A rollback that removes the claim also
- *   removes its marker, and a failed query makes the setting unreadable. A readable marker thus proves that the claim stands.
- * - A message is *given back* once its handler has called `nack`, `release` or `postpone`.
+ *   removes its marker, and a failed query makes the setting unreadable. A claim thus stands if its marker is found.
+ * - A message is *given back* once its handler has called `nack`, `release` or `postpone`. `lease.may_ack` is then false.
  * - A claim has a *position* in its transaction, which can have several claims, as for a batch. The `first` claim needs no
  *   savepoint. A `later` claim runs in one, so that its failure leaves the earlier claims intact. Two claims that run at the
  *   same time, neither inside the other's work, both become `concurrent`. No savepoint can separate their statements, so they
- *   open none, and do not use one that they have opened.
+ *   open none. One that was opened while the claim was still `later` is ignored.
  *
  *     From         To           When
  *     starting     working      The claim is the transaction's first, and is new.
  *     starting     releasing    The claim is the transaction's first, and the inbox has it already.
- *     starting     recording    The transaction has an earlier claim, so the first statement has recorded nothing.
- *     recording    working      The second statement, which follows the savepoint, finds that the claim is new.
- *     recording    releasing    The second statement finds that the inbox has the claim already.
+ *     starting     recording    The transaction has an earlier claim, so `record` has changed nothing (`unrecorded`).
+ *     recording    working      A second `record`, which follows the savepoint, finds that the claim is new.
+ *     recording    releasing    The second `record` finds that the inbox has the claim already.
  *     working      confirming   `work` has returned.
- *     confirming   releasing    The checks of `confirm` have passed, no other claim's rollback has undone this one, and no claim
- *                               of the same message inside `work` has left a failure that prevents the ack.
+ *     confirming   releasing    The checks of `confirm` have passed. Also, no other claim's rollback has undone this one,
+ *                               and no claim of the same message has failed inside `work` and prevents the ack.
  *     releasing    (resolved)   The savepoint of a `later` claim is released. The result says whether `work` has run.
  *     any state    (rejected)   A statement, a check or `work` has thrown. The caller gets that error.
  *
  * The state in which an error occurs decides what else happens:
  *
- *     State        The call rolls back   The error prevents the ack, even if the handler catches it
- *     starting     no                    yes
- *     working      yes                   no, because a handler may catch a declined payment, and return
- *     any other    yes                   yes
+ *     State                              `rollBack` runs   The error prevents the ack, even if the handler catches it
+ *     starting                           no                yes
+ *     working                            yes               no
+ *     recording, confirming, releasing   yes               yes
+ *
+ * `rollBack` normally undoes just a `later` claim. For a `first` or `concurrent` one, it aborts the whole transaction.
  *
  * The ack is possible again once a call with the same name, in the same step, has succeeded. A call that has not ended
  * prevents the ack too. Whatever prevents the ack also fails the workflow step in which the claim runs. The claims of a
@@ -52,6 +56,7 @@ export type OnRecorded = (claim: Claim, recorded: Recorded) => Promise<unknown>;
 
 /** Records a claim, and runs `work` if the claim is new. Resolves to whether `work` has run. It never commits. */
 export async function claimWithWork(claim: Claim, work: () => unknown, onRecorded?: OnRecorded): Promise<boolean> {
+  // `action` is the run of the workflow step that makes the claim, if there is one.
   const { database, claims, lease, action } = claim;
   // A claim normally commits only while the worker may still acknowledge its message. The exception is a named claim that
   // starts after the message was given back, because `onDeadLetter` runs after the nack, and may claim a refund.
@@ -116,8 +121,8 @@ async function record(claim: Claim, expected_marker: string, onRecorded: OnRecor
 async function confirm({ database, lease, action, marker }: Claim, needs_lease: boolean): Promise<void> {
   const [has_marker] = await Promise.allSettled([database.query(CHECK_MARKER, [marker])]);
   if (needs_lease) {
-    // A lost lease or a time limit fires the work's signal, so the work may have returned before it was finished. A request
-    // to abort the message does not count here: no delivery follows it, so work that returns must commit.
+    // A lost lease or a time limit fires the work's signal, so the work may have returned before it was finished.
+    // `Queue.abort` sets no `abort_reason`, and does not count: no delivery follows it, so work that returns must commit.
     const interruption = lease.abort_reason ?? action?.timeout;
     if (interruption !== undefined) throw interruption;
     // A handler that gives its message back expects the next delivery to run the work.

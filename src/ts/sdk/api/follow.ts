@@ -1,8 +1,10 @@
 /**
- * Implements `Queue.follow`, which yields the status of one message in one group each time that it changes.
+ * Implements `Queue.follow`, which yields the status of one message in one group each time that it changes. A change
+ * of `due_at` alone does not count.
  *
  * Each call is a *follower*. It finds the message's id, and then reads the message's *feed*. The followers of one client
- * that name the same queue, group and id read the same feed, so that many open pages cost one long poll.
+ * that name the same queue, group and id read the same feed, so a web server that shows one job on many pages needs one
+ * long poll. A feed that has moved on to a replacement is still found only by its original id.
  *
  * A feed first asks for the status without waiting. The reply has a *tag*, which works like an ETag: the next request
  * names it, and the server answers when the status differs or the long poll is over. The feed stores only the latest
@@ -14,13 +16,14 @@
  * | polling         | A status without an outcome arrives     | polling                                |
  * | polling         | Another message has replaced this one   | polling, with that message's id        |
  * | polling         | Any other status with an outcome        | finished                               |
- * | polling         | A request fails, or the client closes   | failed, and each follower throws       |
+ * | polling         | The transport gives up, or is closed    | failed, and each follower throws       |
  * | polling         | The last follower leaves                | abandoned, and the request is aborted  |
  *
- * The last three states are final. A feed in one of them takes no new follower, so a later call starts a new feed.
+ * Every state but `polling` is final. A feed in a final state takes no new follower, so a later call starts a new feed.
  *
  * The transport retries requests through an outage. Until a feed has its first status, it does so only for the client's
- * `timeoutMs`, so that a page shows an error instead of nothing. After that it retries without a time limit.
+ * `timeoutMs`, so that a page shows an error instead of nothing. After that it retries without a time limit. A reply
+ * that only names a replacement does not count as the first status.
  */
 import { OUTBOX_ID } from '../../common/queue_api/message_fields.js';
 import { now } from '../base/clock.js';
@@ -147,7 +150,7 @@ function feedOf(session: Session, subject: Subject): StatusFeed {
 /** Polls the status of one message for all of its followers. It polls whether or not they are waiting in `next`. */
 class StatusFeed {
   readonly #session: Session;
-  /** Ends the request or the pause in progress. A client that closes also fires it. */
+  /** Ends the request or the pause in progress. The session's `poll` and `longPoll` fire it if the client closes. */
   readonly #polling = new AbortController();
   /** Wakes the followers. */
   readonly #changes = new ConditionVariable();
@@ -225,6 +228,7 @@ class StatusFeed {
   async #requestStatus({ queue, group, id }: Subject, tag: string | undefined): Promise<TaggedJson> {
     const session = this.#session;
     const path = pathOf(queue, 'messages', id);
+    // Without a `timeoutMs` of its own, a request has the client's.
     const limit = this.#latest === undefined ? {} : { timeoutMs: Number.POSITIVE_INFINITY };
     const request = { query: { group, changed_from: tag }, ...limit };
     try {

@@ -22,13 +22,17 @@
  * | open, failed, sends_refused | `noteFailure`                         | failed                             |
  * | open, failed, sends_refused | `noteSuspended`                       | settled, as a release              |
  *
- * (*) After a failed nack or release, an ack rejects with `lease_lost` instead.
+ * (*) After a failed nack or release, an ack rejects with `lease_lost` instead, although the lease may still be valid.
+ *
+ * An *ack with sends* also stores the messages that the handler has attached to it. It is refused *for good* if it has
+ * certainly had no effect, and a repetition would fail too.
  *
  * In the states `settling` and `settled`, `finish` and a `settle` with the same action wait for the existing outcome. A
  * `settle` with another action rejects with `lease_lost`.
  *
  * In any state the worker may *give up* the message with `abort`, for example because the lease is lost. That fires the
  * handler's signal, but does not change the state: the server decides whether a later settlement still counts.
+ * That sets `abort_reason`. It has nothing to do with `Queue.abort`, which sets `abort_request`.
  *
  * All times are by `now()`, the client's monotonic clock.
  */
@@ -221,18 +225,19 @@ export class Lease {
 
   /**
    * Moves the deadline to `lease_ms` from now, which may also shorten the lease. A kept lease gets at least its first
-   * duration, because the worker's timer relies on that.
+   * duration from now, because the worker's timer relies on that.
    */
   extend(lease_ms = this.lease_ms): Promise<void> {
     return this.#afterExtensions(async () => {
       const wanted_ms = this.#is_kept ? Math.max(lease_ms, this.lease_ms) : lease_ms;
       const later_deadline = await this.#setDeadline(wanted_ms);
-      // A request shortens a lease only if it names the deadline, so a late copy cannot undo a later extension.
+      // The server shortens a lease only if `if_deadline` equals its present deadline, so that a delayed request cannot
+      // undo a later extension. Shortening thus takes a second request, with the deadline from the first reply.
       if (later_deadline !== 0) await this.#setDeadline(wanted_ms, undefined, later_deadline);
     });
   }
 
-  /** Extends the lease by its first duration, unless more time than that is left. */
+  /** Moves the deadline to the lease's first duration from now, unless more time than that is left. */
   renew(): Promise<void> {
     return this.#afterExtensions(async () => {
       if (this.until_ms <= now() + this.lease_ms) await this.#setDeadline(this.lease_ms);
@@ -250,7 +255,7 @@ export class Lease {
   }
 
   async #sendProgress(): Promise<void> {
-    // This lets `report` store the text first.
+    // This may be called from within `report`, which has yet to assign `#progress`.
     await undefined;
     const text = this.#progress?.text;
     this.#progress = undefined;
@@ -259,7 +264,7 @@ export class Lease {
     await this.#setDeadline(lease_ms, text).catch((error: PhxQueueError) => {
       // An outage must not fail a job whose lease may outlast it. The worker's timer notices an expiry.
       if (this.#is_kept && this.abort_reason === undefined && (error.retryable || isUnexplained(error))) return;
-      // A report that crosses the message's own settlement is no longer needed.
+      // A report that races with the message's own settlement is no longer needed.
       if (!this.#is_ending) throw error;
     });
   }
@@ -270,12 +275,12 @@ export class Lease {
     return this.#extension;
   }
 
-  /** Asks for a deadline `lease_ms` from now. Resolves to 0, or to the server's deadline if that is later and has stayed. */
+  /** Asks for a deadline `lease_ms` from now. Resolves to 0, or to a later deadline that the server has kept. */
   async #setDeadline(lease_ms: number, progress?: string, if_deadline = 0): Promise<number> {
     const until_ms = now() + lease_ms;
     const later_deadline = await this.#sendExtension({ lease_ms, progress, if_deadline }).catch(
       (error: PhxQueueError) => {
-        // Releases before 0.4.0 lack the field, and shorten a lease without it.
+        // Servers before 0.4.0 lack the field, and shorten a lease without it.
         if (error.field !== 'if_deadline') throw error;
         return this.#sendExtension({ lease_ms, progress });
       },
@@ -358,7 +363,7 @@ export class Lease {
         this.#begin(this.#action ?? action, this.#fields);
         break;
       case 'sends_refused':
-        // The refused ack has had no effect, so a nack or a release may replace it. Another ack keeps the first result.
+        // The refused ack has had no effect, so a nack or a release may replace it. An ack repeats the first one's fields.
         this.#begin(action, action === 'ack' ? this.#fields : fields);
         break;
       case 'settling':
@@ -502,7 +507,7 @@ export class Lease {
   /** The field `unstarted` asks the server to take back the attempt that the expiry has counted. */
   #releaseExpired(): Promise<void> {
     return this.settle('release', { unstarted: true }).catch((error: PhxQueueError) => {
-      // Releases before 0.5.0 lack the field.
+      // Servers before 0.5.0 lack the field.
       if (!mayLackField(error)) throw error;
       return this.settle('release');
     });
@@ -565,7 +570,7 @@ export class Lease {
     this.#openSignals().noteThrown();
   }
 
-  /** Gives up the message after `lease_lost`, unless the failed call has merely crossed the client's own end of the lease. */
+  /** Gives up the message after `lease_lost`, unless the client itself is ending the lease, which explains that error. */
   #noteLoss(error: PhxQueueError): void {
     if (error.code === 'lease_lost' && !this.#is_ending) this.abort(error);
   }

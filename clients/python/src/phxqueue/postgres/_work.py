@@ -1,22 +1,26 @@
-"""The claim with `work`: runs a message's work once, in one transaction with its claim, for every library.
+"""The claim with `work`: runs a message's work once, in one transaction with its claim, for every database library.
 
 In the normal case, the call opens a block, inserts the claim into the inbox's table, calls `work`, confirms that the
 transaction can still commit, closes the block, and returns True. A later delivery finds the claim, and returns False
 without calling `work`. The rest of this file keeps a claim from committing without all of its work, and a message from
-being acknowledged after its writes were lost.
+being acknowledged after its writes were lost. The exception is an error of `work` itself: a handler that catches it, as
+for a declined payment, has chosen to finish the message without those writes.
 
 Terms:
 
 - The *block* is a new transaction if the caller's handle is idle, and closing it commits. If the caller has a
   transaction open, the block is a savepoint, and the caller commits. An exception that leaves the block rolls it back.
 - A *marker* is a unique text that a new claim appends to a setting of its transaction. A rollback that removes the
-  claim also removes its marker, and a failed query makes the setting unreadable. A readable marker thus proves that the
-  claim stands.
+  claim also removes its marker, and a failed query makes the setting unreadable. A claim thus stands if its marker
+  can be found.
+- A transaction is *implicit* if the library has begun it for a statement, as SQLAlchemy does. The caller may then
+  forget to commit it.
 - A message is *given back* once its handler has called `nack`, `release` or `postpone`.
 - Work is *stopped* once its lease is lost or its time limit has passed, unless the message is acknowledged already.
 - The *outcome* of a claim is kept by its name, in the running workflow step or else in the message. An error in the
   outcome fails that step or prevents the ack, even if the handler catches the exception. A later call of the same
-  claim that succeeds removes the error.
+  claim that succeeds removes the error. The outcome's `missing_commit` has the same effect as an error, until a
+  transaction that may be implicit has committed.
 
     From         To           When
     starting     working      The block is open, and the claim is new.
@@ -29,13 +33,13 @@ Terms:
 The state in which an exception occurs decides whether the outcome gets an error:
 
     starting     Yes.
-    working      No, because a handler may catch a declined payment, and return. But if the block swallows the
-                 exception, as psycopg's does with `Rollback`, the call raises `rolled_back`, and the outcome gets that.
-    confirming   Yes.
-    closing      Yes, unless PostgreSQL has refused a write. An ORM may delay a write of the work until the commit, so
-                 that error counts as one of the work.
+    working      No. But if the block swallows the exception, as psycopg's does with `Rollback`, the call raises
+                 `rolled_back`, and the outcome gets that.
+    confirming   Yes. `_confirm` stores the error before it raises it.
+    closing      Yes, except for invalid data or a violated constraint. An ORM may delay a write of the work until the
+                 commit, so such an error counts as one of the work.
 
-What is no `Exception`, such as the cancellation of a task, rolls the block back and leaves the outcome as it is.
+Any other `BaseException`, such as the cancellation of a task, rolls the block back and leaves the outcome as it is.
 """
 
 import contextlib
@@ -68,8 +72,8 @@ class Block(Protocol):
     """The transaction or savepoint around a claim and its work. With a blocking library, no method yields."""
 
     is_async: bool
-    # This is normally None. `begin` sets it if the caller's transaction may be an implicit one, which nobody commits.
-    # It adds a listener for that transaction's commit.
+    # This is normally None. `begin` sets it if the caller's transaction may be an implicit one. It adds a listener
+    # for that transaction's commit.
     on_commit: Callable[[Callable[[], None]], None] | None
 
     async def begin(self, stack: contextlib.AsyncExitStack) -> bool:
@@ -83,7 +87,7 @@ class Block(Protocol):
 class _NewClaim:
     """What the statement of a claim reports if the inbox did not have that claim."""
 
-    # Whether `phxqueue.in_test` is on, with which an application's test says that it will roll the transaction back.
+    # Whether the PostgreSQL setting `phxqueue.in_test` is on. An application's test sets it if it will roll back.
     is_in_test: bool
     # The markers of the claims that were in the transaction before this one, oldest first.
     earlier_markers: list[str]
@@ -152,8 +156,9 @@ class WorkClaim:
 
     async def _record(self, block: Block) -> _NewClaim | None:
         """Inserts the claim and adds its marker. Returns None if the inbox has the claim already."""
-        # The block is a transaction, and `_confirm` checks the work, so the library needs no watch on the commit yet.
+        # `needs_transaction` would start a watch on the commit, which can wait until `_confirm` has checked the work.
         row = await block.fetch(dataclasses.replace(self._statement, needs_transaction=False))
+        # The row has `phxqueue.in_test` and the transaction's markers, of which this claim's is the last.
         return None if row is None else _NewClaim(is_in_test=bool(row[0]), earlier_markers=row[1].split()[:-1])
 
     async def _call_work(self, block: Block) -> None:
@@ -210,8 +215,8 @@ class WorkClaim:
         """Updates the outcome by the second table at the top of this file."""
         is_refused_write = self._state == "closing" and (sqlstate_of(error) or "").startswith(_REFUSED_WRITES)
         if self._state in ("working", "confirming") or is_refused_write:
-            # A failed check has stored its own error already. The handler may let the exception roll back its whole
-            # transaction and then catch it, so no claim of this step or message waits for a commit any longer.
+            # This stores no error, but `_confirm` has stored its own. The handler may let the exception roll back its
+            # whole transaction and then catch it, so this clears each `missing_commit` of the step or message.
             self._outcomes.allow_rollback()
         else:
             self._fail(PhxQueueError("rolled_back", f"{self._statement.label} has failed: {error}"))

@@ -2,16 +2,17 @@
  * Keeps a gateway responsive when sends need more CPU time than it has. While the gateway keeps up, requests go
  * straight to the HTTP server, and this file just tracks which connections are between two requests.
  *
- * When the gateway falls behind, it offers each read to the shedder. If the read begins a send, the shedder takes it
- * before the HTTP server has parsed it, and puts it into the backlog of sends. Probes and workers thus overtake the
- * sends. The backlog decides what becomes of each one, and the shedder carries that out:
+ * The gateway has *fallen behind* if a turn of the event loop has no time left, or sends are waiting. It then offers reads
+ * to the shedder (paced_input.ts). If a read begins a send, the shedder takes it before the HTTP server has parsed it, and
+ * puts it into the backlog of sends (send_backlog.ts). Health checks and the requests of workers thus overtake the sends.
+ * The backlog decides what becomes of each one, and the shedder carries that out:
  *
  * - A send that is *started* goes to the HTTP server, which parses and checks it like any other request.
  * - A send that is *refused* gets a prepared `overloaded` reply, and its bytes are dropped. The HTTP server never sees
  *   it, so nothing is stored, and the refusal costs little more than a read and a write.
  *
- * The shedder takes a send only from an idle connection, because its refusal would otherwise overtake an earlier reply.
- * Whatever it does not take stays on the usual path to the HTTP server.
+ * The shedder takes a send only from an idle connection, because its refusal would otherwise overtake an earlier reply,
+ * or the read might be part of a body. Whatever it does not take stays on the usual path to the HTTP server.
  *
  * If several connections without TLS wait to be accepted, the gateway offers their first bytes to the shedder before it
  * creates their sockets. It does so whether or not it has fallen behind.
@@ -29,11 +30,14 @@ const READ_BYTES_MAX = 64 * 1024;
 interface Connection {
   /** The number of requests that the HTTP server has begun and not answered. */
   requests: number;
-  /** Whether the next byte begins a request, and all earlier ones have their replies. */
+  /** Whether the HTTP server is known to be between two requests, with all replies sent. It never sees refused sends. */
   is_idle: boolean;
   /** Whether the shedder has ever refused a send on this connection. */
   has_refused: boolean;
-  /** Set while a send from the backlog runs. It tells the backlog that the send has its reply or has lost its socket. */
+  /**
+   * Set while a send from the backlog runs. It must be called exactly once, when the send has its reply or has lost its
+   * socket, because the backlog counts the sends in progress.
+   */
   onSendEnd: (() => void) | undefined;
 }
 
@@ -95,14 +99,15 @@ export class LoadShedder {
     connection.requests += 1;
     response.on('finish', () => {
       connection.requests -= 1;
+      // A reply may precede the end of its request's body. The connection is then not idle until a later reply.
       connection.is_idle = connection.requests === 0 && response.req.complete;
       endSend(connection);
     });
   }
 
   /**
-   * Whether a connection is idle and has had a refusal. The HTTP server may have seen no request on it, and would then
-   * report a timeout to a client that has behaved correctly.
+   * Whether a connection is idle and has had a refusal. The HTTP server may have seen no request on it, and then
+   * raises `ERR_HTTP_REQUEST_TIMEOUT`. The caller ignores that error, because the client has behaved correctly.
    */
   isIdleAfterRefusal(socket: Duplex): boolean {
     const connection = this.#connections.get(socket);
@@ -134,7 +139,8 @@ export class LoadShedder {
       this.#onRefusal(send.target.refusal, performance.now() - arrived_ms);
     };
     const is_first = socket.bytesRead === read.length;
-    // The announced size counts, because the socket keeps reading, and with TLS the first read is often just the head.
+    // The announced size of head and body counts, up to a full read. With TLS the first read is often just the head, and
+    // the socket makes one more read before it stops.
     const bytes = send.bytes === Infinity ? read.length : Math.min(send.bytes, READ_BYTES_MAX);
     return this.#backlog.add(send.target.queue, { bytes, arrived_ms, is_first, start, refuse });
   }

@@ -8,7 +8,8 @@
  * and a later turn passes the queued reads on in their order. Pacing itself never drops or refuses anything.
  *
  * A read that begins an HTTP or SQS send is offered to the load shedder instead, if the turn has no time left or other
- * sends are already waiting. The shedder later starts that send or refuses it.
+ * sends are already waiting. The shedder later starts that send, or writes its refusal. Only a `flowing` socket offers
+ * reads, so a send in a queued read is never shed.
  *
  * | State of a socket | Event | Action | Next state |
  * |---|---|---|---|
@@ -16,11 +17,12 @@
  * | `flowing` | Another read, with time left | Pass it on in slices | `flowing`, or `queued` if the time ends first |
  * | `flowing` | Another read, without time left | Queue it | `queued` |
  * | `queued`, `send_waiting` | A read | Queue it, and stop reading | Unchanged |
- * | `queued` | The socket's turn | Pass the oldest read on | `flowing` once the queue is empty |
+ * | `queued` | Its deferred task runs | Pass the oldest read on | `flowing` once the queue is empty |
  * | `send_waiting` | The shedder starts the send | Pass its read on | `queued` if reads remain, or `flowing` |
  * | `send_waiting` | The shedder refuses the send | Drop its bytes, also later ones | `queued` if reads remain, or `flowing` |
  *
- * The end of the input (the client's FIN) is queued like a read, so it never overtakes data.
+ * The end of the input (the client's FIN) is queued like a read, so it never overtakes data. In any state, a socket
+ * may also be stopped for a while because all sockets together have queued too much (`#stopAllIfFull`).
  */
 import type { Socket } from 'node:net';
 import { countTraffic } from '../../../common/gc/buffer_collector.js';
@@ -37,7 +39,7 @@ type Read = Buffer | null;
 
 type InputState = 'flowing' | 'queued' | 'send_waiting';
 
-/** The native side of a socket. The socket's `pause` does not stop its reads, and the protocols use that themselves. */
+/** The native side of a socket. `socket.pause` would not stop its reads at once, and the readers call it too. */
 interface Handle {
   reading: boolean;
   readStop(): void;
@@ -88,7 +90,8 @@ export class PacedInput {
 
   /**
    * A socket stops after one queued read, but thousands of sockets could each queue one. Above the limit, this method
-   * therefore also stops the sockets that have queued nothing. Each starts again behind the reads that are queued now.
+   * therefore also stops the sockets that have queued nothing. Each starts again behind the reads that are queued now,
+   * whatever the total is by then, or earlier if its readers ask for more.
    */
   #stopAllIfFull(): void {
     if (this.#pacing.queued_bytes <= QUEUED_BYTES_MAX) return;
@@ -133,7 +136,7 @@ class SocketInput implements WaitingInput {
     return this.#queue.length > 0 ? 'queued' : 'flowing';
   }
 
-  /** Takes a read from the native side, and returns whether the socket may read further. */
+  /** Takes a read from the native side, and returns whether the socket may read further. Node.js stops it otherwise. */
   readonly onRead = (read: Read): boolean => {
     const { budget, shedder, onQueued } = this.#pacing;
     if (read === null) ENDED.add(this.#socket);
@@ -143,6 +146,7 @@ class SocketInput implements WaitingInput {
       onQueued();
       return false;
     }
+    // Unlike `hasTimeLeft`, this is also false while deferred tasks wait, so that a new read does not overtake them.
     const has_time = budget.hasTime();
     if ((!has_time || shedder?.has_backlog) && this.#offerToShedder(read)) return true;
     if (has_time) {
@@ -162,6 +166,7 @@ class SocketInput implements WaitingInput {
     if (this.#queue.length === 0 && !ENDED.has(socket) && !socket.destroyed) this.#plainRead.call(socket, size);
   };
 
+  /** The shedder calls this to start the waiting send. */
   readonly resume = (): void => {
     const send = this.#send;
     this.#send = undefined;
@@ -169,12 +174,13 @@ class SocketInput implements WaitingInput {
     this.#scheduleQueue();
   };
 
+  /** The shedder calls this after a refusal. `bytes` is the size of the whole send, including its first read. */
   skip(bytes: number): void {
     this.#bytes_to_drop = bytes;
     this.resume();
   }
 
-  /** Returns whether the shedder has taken the read. The rest of a refused send cannot begin another one. */
+  /** Returns whether the shedder has taken the read. A read that begins with the rest of a refused send is not offered. */
   #offerToShedder(read: Read): boolean {
     if (read === null || this.#bytes_to_drop > 0) return false;
     if (this.#pacing.shedder?.takeSend(this.#socket, read, this)) this.#send = read;
@@ -186,7 +192,7 @@ class SocketInput implements WaitingInput {
     this.#pacing.queued_bytes += read?.length ?? 0;
   }
 
-  /** Asks for one turn. A socket passes one read in each of its turns, so that the sockets alternate. */
+  /** Defers one task. Each task passes one read, so that the sockets alternate. */
   #scheduleQueue(): void {
     if (this.#queue.length > 0) this.#pacing.budget.defer(this.#passOldest);
   }

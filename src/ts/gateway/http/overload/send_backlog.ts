@@ -8,15 +8,20 @@
  *
  * | State | A send is overdue after | A queue starts its next send |
  * |---|---|---|
- * | `burst` | 2 s, or 5 s if the arriving sends are the first of their connections | Always |
- * | `overload` | 100 ms | Only while it has fewer than 256 in progress |
+ * | `burst`, the normal state | 2 s, or 5 s if the arriving send is the first of its connection | Always |
+ * | `overload` | 100 ms | If it has fewer than 256 in progress |
  *
- * Each arrival sets the state anew. It is `overload` if a send was refused in the last 3 s or the server is short of
- * connections, and `burst` otherwise. The state is the same for all queues. While new connections need the turn, an
- * arrival neither sets the state nor refuses anything, and the queue's next arrival may refuse two more in its place.
+ * Each arrival sets the state before it refuses anything: `overload` if a send was refused in the last 3 s or the server
+ * is short of connections, and `burst` otherwise. The state is the same for all queues. But the limit of 256 is checked
+ * only when one of a queue's own sends arrives, starts or ends, so a change of the state reaches other queues late.
+ *
+ * While the server is busy accepting connections, an arrival neither sets the state nor refuses anything. The queue's next
+ * ordinary arrival may refuse two more for each such one. It allows 5 s only if all of them were on new connections.
  *
  * Refusals never leave fewer than 32 sends in the whole backlog. They also spare a queue whose backlog is below the
  * average of the queues that have sends waiting or in progress, so a flood for one queue does not hit the others.
+ *
+ * A send for which the backlog has no memory is neither kept nor refused. It bypasses the backlog (see `add`).
  */
 import type { TurnBudget } from '../../../common/throttling/turn_budget.js';
 
@@ -26,14 +31,14 @@ const WAIT_MS_MAX = { new_connections: 5_000, burst: 2_000, overload: 100 } as c
 const OVERLOAD_MS = 3_000;
 /** An arrival refuses up to this many overdue sends. With more than one, the backlog shrinks under a lasting overload. */
 const REFUSALS_PER_ARRIVAL = 2;
-/** Refusals leave at least this many sends. So few are waiting for one slow turn, and not because of an overload. */
+/** Refusals leave at least this many sends. One slow turn can cause a backlog of this size without any overload. */
 const SENDS_MIN = 32;
 /** In an overload, a queue with this many sends in progress starts no more. They would only wait at a busy master. */
 const RUNNING_MAX = 256;
 /** Once the waiting sends occupy this much memory, `add` takes no further one that needs memory. */
 const BYTES_MAX = 16 * 1024 * 1024;
 
-/** A send that has not been parsed. The backlog calls one of its two functions, once. */
+/** A send that has not been parsed. If `add` takes it, the backlog calls one of its two functions, once. */
 export interface BackloggedSend {
   /** The memory that it occupies. It is 0 if its bytes are still in the kernel. */
   readonly bytes: number;
@@ -47,11 +52,11 @@ export interface BackloggedSend {
 
 /** What a backlog must know about its server. */
 export interface ListenerState {
-  /** Whether new connections need this turn of the event loop. Refusals are then left to a later arrival. */
+  /** Whether accepting connections needs this turn of the event loop. Refusals then wait for a later arrival. */
   readonly is_accepting: boolean;
   /** Whether clients can hardly get further connections. Each waiting send occupies one, so no burst may wait then. */
   readonly lacks_connections: boolean;
-  /** The stricter test for a burst on new connections: whether its sends are about to take the last connections. */
+  /** Whether sends are about to take the last connections. New connections use this test, which is true less often. */
   readonly is_full_of_sends: boolean;
 }
 
@@ -74,7 +79,7 @@ export class SendBacklog {
   readonly #listener: ListenerState;
   /** The queues with waiting or running sends. */
   readonly #queues = new Map<string, QueueBacklog>();
-  /** The queues that may start a send, in the order of their turns. */
+  /** The queues that may start a send, in round-robin order. */
   readonly #ready = new Set<QueueBacklog>();
   /** The number of waiting sends of all queues, and their memory. */
   #count = 0;
@@ -135,7 +140,7 @@ export class SendBacklog {
     }
   }
 
-  /** Updates whether a queue may start a send, and asks for a turn for each waiting send. Call it after each change. */
+  /** Updates whether a queue may start a send, and defers a task for each waiting send. Call it after each change. */
   #schedule(queue: QueueBacklog): void {
     const { name, sends, running } = queue;
     if (sends.length === 0 && running === 0) this.#queues.delete(name);

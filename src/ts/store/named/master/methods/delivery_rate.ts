@@ -5,17 +5,18 @@
  *
  * A request gets the tokens that both of these limits allow:
  *
- * - A *token bucket* sets the average. It gains `rate_per_s` tokens each second, and saves up to a second's worth, but
- *   at least one. A receiver that polls once a second thus gets the full rate.
- * - A *sliding window* allows 1.05 times the rate, rounded up, within any second. With the bucket alone, a receiver could
+ * - A *token bucket* sets the average. It gains `rate_per_s` tokens each second. It saves a second's worth, or one
+ *   if that is more, plus up to half a token. A worker that polls once a second thus gets the full rate.
+ * - A *sliding window* allows 1.05 times the rate, rounded up, within any second. With the bucket alone, a worker could
  *   take all saved tokens and then the refill, which is twice the rate within one second.
  *
- * For a receiver that asks all the time, the bucket is normally the limit. The window becomes the limit for about a second
- * after the receiver has taken saved tokens, after a failover, and after the rate was lowered.
+ * For a worker that asks all the time, the bucket is normally the limit. The window becomes the limit for about a second
+ * after the worker has taken saved tokens, after a failover, and after the rate was lowered. A request that the window
+ * cuts short also empties the bucket of its whole tokens.
  */
 import type { TakeRateResponse } from '../../../../protocol/messages.js';
 
-/** The window is a little longer than a second, because some leases reach their receiver faster than others. */
+/** The window is a little over a second, because deliveries may arrive closer together than they were granted. */
 const WINDOW_MS = 1_005;
 /** A window may have this multiple of the rate, so that an even pace never fills it. */
 const WINDOW_FACTOR = 1.05;
@@ -30,7 +31,8 @@ interface Grant {
 
 /**
  * The rate limit of one lease group: a token bucket and a sliding window. For each request, call `noteRequest`, wait
- * until `waitMs` is 0, and then call `take`. All times come from one monotonic clock.
+ * until `waitMs` is 0, and then call `take`. Call `advance` first, and again after each wait. All times come from one
+ * monotonic clock.
  */
 export class DeliveryRate {
   #rate_per_s: number;
@@ -67,8 +69,9 @@ export class DeliveryRate {
   }
 
   /**
-   * Records a request, and lets it wait for half of the pause before it. A poll that comes a moment too early can thus
-   * wait for the window, and keeps its saved tokens. A receiver that asks all the time hardly ever waits.
+   * Records a request, and lets all requests wait for half of the time since the previous one, up to `POLL_WAIT_MS_MAX`.
+   * A poll that comes a moment too early can thus wait for the window, and keeps its saved tokens. A worker that asks all
+   * the time hardly ever waits.
    */
   noteRequest(now_ms: number): void {
     const wait_ms = Math.min(POLL_WAIT_MS_MAX, (now_ms - this.#asked_at_ms) / 2);
@@ -87,12 +90,15 @@ export class DeliveryRate {
     return free_at_ms <= this.#may_wait_until_ms ? Math.ceil(free_at_ms - now_ms) : 0;
   }
 
-  /** Takes up to `wanted` tokens. If it grants fewer, `wait_ms` is the time until the bucket has its next one. */
+  /**
+   * Takes up to `wanted` tokens. If it grants fewer, the reply's `wait_ms` is the time until the bucket has its next one.
+   * The window may stay full for longer.
+   */
   take(wanted: number, now_ms: number): TakeRateResponse {
     const available = Math.min(wanted, Math.floor(this.#tokens));
     const granted = Math.min(available, this.#room);
     this.#tokens -= granted;
-    // If the window was the limit, the bucket loses its whole tokens. A receiver that keeps asking would otherwise save
+    // If the window was the limit, the bucket loses its whole tokens. A worker that keeps asking would otherwise save
     // them meanwhile, and get them all at once when the window has room.
     if (granted < available) this.#tokens %= 1;
     this.#record(granted, now_ms);
@@ -100,8 +106,8 @@ export class DeliveryRate {
   }
 
   /**
-   * Takes back tokens that have led to no delivery. They return to the bucket as far as it has room, and leave the newest
-   * grants of the window that were made at or before `granted_ms`.
+   * Takes back tokens that were granted at about `granted_ms`, and have led to no delivery. They return to the bucket as
+   * far as it has room. They are also subtracted from the window's grants up to that time, newest first, if any remain.
    */
   refund(count: number, granted_ms: number): void {
     this.#add(count);

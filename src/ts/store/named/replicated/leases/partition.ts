@@ -114,7 +114,7 @@ export class Partition implements MessageSource {
   shares: LimitShares | null = null;
   /** The last time that a limit has cut the history short. It may be outdated, so read it with `currentCut`. */
   history_cut: HistoryCut | null = null;
-  /** The messages from this id on have the hashes of their kinds. Earlier ones pass every filter. */
+  /** The first id stored at feature level 7. Earlier messages lack the hashes of their kinds, and pass every filter. */
   first_hashed_id = Number.POSITIVE_INFINITY;
   /** The messages from this id on were stored while the queue had `stable_keys`. */
   first_stable_id = Number.POSITIVE_INFINITY;
@@ -129,7 +129,7 @@ export class Partition implements MessageSource {
   sent = 0;
   /** The number of messages that expired while the queue had no group. */
   expired = 0;
-  /** The number of messages that every group has skipped because of its `kinds`. */
+  /** The number of messages that every group has skipped because of its `kinds`. A purged one is not skipped. */
   unmatched = 0;
 
   // What the Paxos group's state (state.ts) notes around each change. No snapshot has these fields.
@@ -189,7 +189,7 @@ export class Partition implements MessageSource {
 
   /**
    * The size that counts against `max_bytes`: the delayed messages, and those that the slowest group has not settled.
-   * Without a group, it has the messages that wait for the first one.
+   * With filters, it has those that any group has not settled. Without a group, it has those that wait for the first one.
    */
   get unconsumed_bytes(): number {
     if (this.has_filters) return this.#unsettled_bytes + this.delayed.table.sum.bytes;
@@ -198,11 +198,12 @@ export class Partition implements MessageSource {
     return bytes + this.delayed.table.sum.bytes;
   }
 
-  /** The size of the messages that any group has not settled. With filters, the slowest group has only some of them. */
+  /** An upper bound on the size of the messages that any group has in its backlog, in flight or waiting for a retry. */
   get #unsettled_bytes(): number {
     let bytes = 0;
     for (const { ledger } of this.groups.values()) bytes += ledger.open_bytes;
-    // The first sum counts a message once for each group, and the second still has those of a recent purge.
+    // Both sums can be too high. `bytes` counts a message once for each group. `needed_sum` counts it once in all, but
+    // still has the messages of a recent purge.
     return Math.min(bytes, this.shared?.needed_sum.bytes ?? 0);
   }
 
@@ -230,9 +231,11 @@ export class Partition implements MessageSource {
   // Positions.
 
   /**
-   * The history is the messages before this position that no group needs. It is normally Infinity, because the groups
-   * say which messages they need. Without a group, the messages from this position on wait for the first one. Below
-   * feature level 3, it is the position of the slowest group.
+   * The position from which no message is history. It is normally Infinity, because each group says which messages it
+   * needs. There are two exceptions:
+   *
+   * - Without a group, the messages from this position on wait for the first one.
+   * - Below feature level 3, it is the position of the slowest group.
    */
   get history_end(): number {
     let end = this.groups.size === 0 ? this.#groupless_history_end : Number.POSITIVE_INFINITY;
@@ -271,8 +274,8 @@ export class Partition implements MessageSource {
   }
 
   /**
-   * Whether a message is delayed, or some group has yet to settle it. A dead letter counts as settled. In a queue without
-   * groups, it says whether the message still waits for the first one.
+   * Whether a message is delayed, or is in some group's backlog or `unsettled`. A dead letter counts as settled. In a queue
+   * without groups, it says whether the message still waits for the first one.
    */
   isUnsettled(id: number): boolean {
     const { delayed, groups, control } = this;
@@ -352,13 +355,15 @@ export class Partition implements MessageSource {
     if (this.settings.stable_keys) this.first_stable_id = Math.min(this.first_stable_id, this.end_position);
     this.has_filters = queue.groups.some(({ kinds }) => kinds.length > 0);
     const had_groups = this.groups.size > 0;
-    // When the last group goes, the messages that were not settled wait for the next one instead of becoming history.
+    // When the last group goes, the oldest message that was not settled waits for the next group. So do all later ones,
+    // even if they were settled.
     if (had_groups && queue.groups.length === 0)
       this.#groupless_history_end = Math.min(...Array.from(this.groups.values(), (group) => group.settledBefore()));
     const deleted = this.#installGroups(queue);
     this.#dropGroups(deleted);
     this.#listLaneGroups();
-    // The messages that a first group skips have waited for another one, so their history must count from now.
+    // A first group may skip messages that have waited for long. Ticks record that these have ended now, so that their
+    // time in the history does not count from their sends.
     if (!had_groups && this.has_filters)
       this.shared?.groups[0]?.endings.recordTimesLater(this.messages.positionsFrom(this.#groupless_history_end));
     this.control?.purged_delays.review();
@@ -476,6 +481,7 @@ export class Partition implements MessageSource {
     for (const { ledger } of takers) ledger.entered.add(ref);
     for (const group of purgers) {
       group.outcomes.bulk.purged.add(ref.position);
+      // `gaps` has the messages that have ended while an earlier one of their key may still wait.
       this.useControl().of(group).gaps.add(ref.position);
     }
     if (takers.length + purgers.length === 0) this.unmatched += 1;
@@ -562,8 +568,8 @@ export class Partition implements MessageSource {
    * Writes `queue_id i32 | PartitionConfig | last position, copied_through, sent, expired, end of the history without
    * groups, copied_after: 6 x u64 | sources u32 | sources x (name, sequence u64)`, and then the messages, the delayed
    * messages, the `dedup_id`s, from level 3 on the shared backlog, and each group. From level 3 on, the durable
-   * sources, the waiting sends and the schedules follow. High bits of `sources` announce the optional parts after them
-   * (partition_parts.ts).
+   * sources, the waiting sends, `returning` and the schedules follow. High bits of `sources` announce the optional parts
+   * after them (partition_parts.ts).
    */
   encode(writer: SectionWriter): void {
     writer.reserve(4);

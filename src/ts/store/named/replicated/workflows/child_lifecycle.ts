@@ -14,28 +14,30 @@
  * | Phase             | Event                                                      | Next phase        | Notice     |
  * |-------------------|------------------------------------------------------------|-------------------|------------|
  * | unfinished        | It is acknowledged, aborted or purged, or expires.         | ended             | `ended`    |
- * |                   | The same happens to a replaced child.                      | awaiting_children | none       |
- * |                   | It becomes a dead letter, and that is its outcome.         | dead              | `failed`   |
+ * |                   | Any of these happens to a replaced child.                  | awaiting_children | none       |
+ * |                   | It becomes a dead letter, and lacks `waits_if_dead`.       | dead              | `failed`   |
  * |                   | It becomes a dead letter, and has `waits_if_dead`.         | dead              | `dead`     |
  * |                   | It becomes a dead letter below feature level 7.            | ended             | `ended`    |
  * | dead              | It is redriven.                                            | unfinished        | `redriven` |
  * |                   | It moves to the dead-letter queue (`forwarded`).           | dead              | none       |
  * |                   | The parent stops waiting for it (`drop`, `giveUp`).        | dead              | `failed`   |
  * |                   | A replay of its message is purged or expires.              | dead              | none       |
- * |                   | A replay of its message ends in another way.               | as if unfinished  |            |
+ * |                   | A replay of its message ends in another way.               | see rows 1 to 5   |            |
  * |                   | Its dead letter is gone, and cannot return (`review`).     | ended             | `ended`    |
- * |                   | It is replaced, and its dead letter is no longer here.     | awaiting_children | none       |
+ * |                   | It is replaced, and its group has no dead letter of it.    | awaiting_children | none       |
+ * |                   | It is replaced, and `#abortMessage` redrives it.           | unfinished        | `redriven` |
  * | awaiting_children | Its own children have all ended. This may be true at once. | ended             | `ended`    |
  * |                   | The same, while the dead-letter queue may still have it.   | dead, and forced  | `ended`    |
  * |                   | It is redriven.                                            | unfinished        | `redriven` |
  * | any               | Its lease group is deleted, and its outcome is `lost`.     | ended             | `ended`    |
  *
+ * A child has `waits_if_dead` if its parent waits for a redrive, instead of taking a dead letter for the outcome.
  * The parent counts the first `ended` or `failed` notice as the child's outcome. After `failed` it still remembers the
  * child, so that an abort can reach it. `dead` and `redriven` change only the parent's status.
  *
  * Beside its phase, a child has a `ChildAbort`, which only rises: `none`, `parent_aborted`, `replaced`, `forced`.
- * A *forced* child is a replaced one whose end has been reported while it was in the dead-letter queue. It sends no more
- * notices, and if it returns, it is aborted without a clean-up.
+ * A *forced* child is a replaced one whose end has been reported while it was in the dead-letter queue. If it returns, it
+ * is aborted without a clean-up. `Children.report` drops all its further notices.
  */
 import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import type { AbortChildrenCommand, DropChildrenCommand } from '../../../../protocol/messages.js';
@@ -53,7 +55,8 @@ import type { Workflows } from './state.js';
 
 /**
  * The phase of a child, which follows from its row. An `unfinished` child is in `Children.unfinished`, and an `ended` one
- * has no row. The other two are in `Children.stopped`, where only `awaiting_children` has an `as_parent`.
+ * has no row. The other two are in `Children.stopped`, where only `awaiting_children` has an `as_parent`: the key under
+ * which the partition knows the child as a parent.
  */
 type ChildPhase = 'unfinished' | 'dead' | 'awaiting_children' | 'ended';
 
@@ -82,7 +85,7 @@ export class ChildLifecycle {
     if (ending === 'dead_lettered' && hasFeature(this.#partition.level, 'dead_children')) {
       this.#becomeDead(child, details);
     } else if (child.abort === ChildAbort.replaced) {
-      // A child that is already awaiting its children keeps its `as_parent`.
+      // A child that is already awaiting its children has a row of `stopped`, whose `as_parent` overrides the 0.
       this.#endReplaced(group, { as_parent: 0, ...child, forwarded_ms: 0 }, ending);
     } else children.end(child, ending, details);
   }
@@ -135,6 +138,7 @@ export class ChildLifecycle {
    * changes only those for which their parents still wait, and which moved there at or before `through_ms`.
    */
   drop({ ids, through_ms }: DropChildrenCommand): number {
+    // `Children` derives this set from its rows: the forwarded children that have `waits_if_dead`, and are not replaced.
     const { stopped, awaited_elsewhere } = this.#children;
     let count = 0;
     for (const id of ids) {
@@ -236,7 +240,10 @@ export class ChildLifecycle {
     } else this.#reportFailure(dead, error);
   }
 
-  /** Reports a dead letter as the outcome of its child, which stays `dead`. A restored parent may count a later result. */
+  /**
+   * Reports a dead letter as the outcome of its child, which stays `dead`. Only a parent that is restored from a backup
+   * may count a later result instead.
+   */
   #reportFailure(child: StoppedChild, error: Details): void {
     this.#children.stop({ ...child, waits_if_dead: 0 });
     this.#children.report(child, ChildState.failed, 'dead_lettered', error);
@@ -248,7 +255,7 @@ export class ChildLifecycle {
    */
   #endReplaced(group: LeaseGroup, child: StoppedChild, ending: ChildEnding): void {
     const { spawned, journals, children } = this.#workflows;
-    // This is the key under which the partition knows the child as a parent, or 0 if it has spawned nothing.
+    // This is 0 if the child has spawned nothing.
     const as_parent = child.as_parent || (journals.get(group, child.key)?.parent ?? 0);
     if (child.as_parent === 0) for (const part of spawned.partsOf(as_parent)) spawned.replace(part);
     if (spawned.statsOf(as_parent).replaced > 0) {
@@ -259,7 +266,7 @@ export class ChildLifecycle {
     if (this.#mayReturn(child)) children.stop({ ...child, as_parent: 0, abort: ChildAbort.forced });
   }
 
-  /** Whether a child has moved to the dead-letter queue, and that queue may still have it. */
+  /** Whether the dead-letter queue may still have a child. It has none that moved there up to `released_ms`. */
   #mayReturn({ forwarded_ms }: StoppedChild): boolean {
     return forwarded_ms > 0 && forwarded_ms > this.#workflows.released_ms;
   }
@@ -281,6 +288,7 @@ function hasDeadLetter({ dead }: LeaseGroup, id: number): boolean {
 function detailsOf({ control, dead, reasons }: LeaseGroup, id: number, ending: ChildEnding, result: Details): Details {
   if (ending === 'acknowledged') return result;
   const reason = ending === 'dead_lettered' ? reasons.get(dead.last_position) : control?.aborts.get(id);
-  // A dead letter has no reason if its last lease expired. The note tells that from a reason that the parent must not see.
+  // A dead letter has no reason if its last lease expired, and `STORED` without a location tells the parent so. If the
+  // parent may not see the child's details, `Children.report` removes the note too.
   return { location: reason ?? null, note: ending === 'dead_lettered' ? ResultNote.STORED : ResultNote.NONE };
 }

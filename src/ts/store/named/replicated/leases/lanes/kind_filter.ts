@@ -13,8 +13,8 @@
  * - `chains` leads from one message of a key to the next without passing the skipped ones.
  * - `delayed_count` spares each request for statistics a scan of the partition's delayed messages.
  *
- * A group gets its filter when it first has `kinds`, or replays only its skipped messages. It keeps the filter after the
- * setting is removed, because skipped messages may still lie between those of its backlog.
+ * A group gets its filter when it first has `kinds`, or at a replay that is limited to its skipped messages. It keeps the
+ * filter after the setting is removed, because skipped messages may still lie between those of its backlog.
  */
 import { ENTRY_BYTES } from '../collections/number_map.js';
 import { PositionSet } from '../collections/position_set.js';
@@ -31,15 +31,15 @@ type Group = Pick<LeaseGroup, 'entry' | 'getsDelayed'>;
 /** Decides by their kinds which messages enter one lease group. */
 export class KindFilter {
   /**
-   * The positions that a replay, or the start of the group, has yet to compare with the filter (replay.ts). The group
-   * leases nothing until this set is empty.
+   * The stored messages that have yet to be compared with the filter, after a replay or in a new group (replay.ts). The
+   * group leases nothing until this set is empty.
    */
   readonly unexamined = new PositionSet();
   #links = new PagedLinks();
   #chains = new KeyChains(this.#links);
   /** The hashes of the group's `kinds`. */
   #kind_hashes = new Set<number>();
-  /** The value of `delayed_count`. It is null until someone asks for it, and again after `kinds` has changed. */
+  /** The value of `delayed_count`. It is null while it is unknown: at first, and after `kinds` has changed. */
   #delayed_count: number | null = null;
   readonly #source: Source;
   readonly #group: Group;
@@ -69,7 +69,10 @@ export class KindFilter {
     return this.#kind_hashes.size === 0 || this.#kind_hashes.has(kind_hash);
   }
 
-  /** A message that was stored below feature level 7 has no hash. It may be of any kind, so it always passes. */
+  /**
+   * The messages before `first_hashed_id` were stored below feature level 7, and got the hash 0 whatever their kinds. They
+   * therefore always pass.
+   */
   #passes(kind_hash: number, id: number): boolean {
     return this.hasKind(kind_hash) || (kind_hash === 0 && id < this.#source.first_hashed_id);
   }
@@ -94,8 +97,8 @@ export class KindFilter {
   }
 
   /**
-   * The number of the partition's delayed messages that pass the filter, and that the group has not purged. The first
-   * call scans them. From then on, `countDelayed` and `clearDelayed` keep the number up to date.
+   * The number of the partition's delayed messages that pass the filter, and that the group has not purged. A read
+   * scans them if the number is unknown. From then on, `countDelayed` and `clearDelayed` keep it up to date.
    */
   get delayed_count(): number {
     this.#delayed_count ??= this.findDelayed().count;
@@ -106,13 +109,14 @@ export class KindFilter {
   findDelayed(): PositionSet {
     const { delayed, control } = this.#source;
     const positions = delayed.table.positionsByKind((kind_hash, id) => this.#passes(kind_hash, id));
+    // A delayed message that this group has purged stays in the partition while another group needs it.
     const purged = control?.purged_delays.of(this.#group.entry.group_id);
     return purged === undefined ? positions : positions.deleteAll(purged);
   }
 
   /**
    * Updates `delayed_count` for one message. `sign` is 1 if the message joins the delayed ones. It is -1 if the message
-   * leaves them, or if the group is about to purge it.
+   * leaves them, or if the group is about to purge it. It ignores a message that is skipped or already purged.
    */
   countDelayed(ref: MessageRef, sign: 1 | -1): void {
     if (this.#delayed_count !== null && this.#group.getsDelayed(ref)) this.#delayed_count += sign;

@@ -3,7 +3,8 @@
  * table, which all groups use, and a group knows them by their positions there.
  *
  * Normally a message enters the backlog when it becomes ready, gets a lease, and is acknowledged. These are all its
- * states in a group. The set that has its position tells which one applies.
+ * states in a group. The set that has its position tells which one applies. Only while the group is behind (see
+ * below) can a replayed message be both taken and waiting.
  *
  * | State      | Set                 | Event                                              | Next state          |
  * |------------|---------------------|----------------------------------------------------|---------------------|
@@ -23,6 +24,7 @@
  * | unexamined | `filter.unexamined` | The replay compares it with the filter.            | waiting, or ended   |
  *
  * A message that the filter skips never enters, and counts as ended. A replay covers a dead message like an ended one.
+ * The object `filter` stays after the setting `kinds` is removed, and then accepts everything (kind_filter.ts).
  * An aborted message that is in flight keeps its lease, and stays taken until that ends (../control/group_control.ts).
  *
  * This class implements `LeaseGroup`, and passes each job to one of its parts:
@@ -127,7 +129,7 @@ export class LaneGroup extends LeaseGroup {
     return this.#oldest()?.time_ms ?? NONE;
   }
 
-  /** When the messages have ended. It is null as long as all have ended promptly and in order. */
+  /** When the messages have ended. It is null until a time has to be recorded (endings.ts). */
   get ends(): EndLog | null {
     return this.endings.log;
   }
@@ -155,7 +157,7 @@ export class LaneGroup extends LeaseGroup {
 
   /** Whether the current command may lease or acknowledge a run at once. */
   get allows_runs(): boolean {
-    // A filter leaves few consecutive positions, and a run of one message costs more than that message alone.
+    // `kinds` leaves few consecutive positions, and a run of one message costs more than that message alone.
     if (this.entry.kinds.length > 0) return false;
     return this.source.allows_runs && !this.settings.keep_results && !this.is_behind;
   }
@@ -297,11 +299,14 @@ export class LaneGroup extends LeaseGroup {
       this.ledger.settle(ref, outcome);
       this.endings.finish(ref, outcome, NO_DETAILS);
     }
-    // A message that was both redriven and replayed has a second copy, which must not start after an abort.
+    // A message that was both redriven and replayed has another copy in the backlog. After an abort, that copy ends too.
     if (delivery !== undefined && this.hasRedrivenCopy(ref.id)) this.control?.endIfAborted(ref.id);
   }
 
-  /** Removes a message that was aborted or replaced. The caller records its outcome. */
+  /**
+   * Removes a message that was aborted or replaced. The ledger counts it as `discarded`, but `outcomes`, from which
+   * its status comes, keeps no such mark. The caller records how it has ended.
+   */
   discardWithoutOutcome(ref: MessageRef): void {
     this.discard(ref, 'discarded');
     this.outcomes.clearBulk(ref.position);
@@ -313,6 +318,7 @@ export class LaneGroup extends LeaseGroup {
     this.#backlog.remove(ref);
   }
 
+  /** Discards the oldest messages, up to `through_ms`. That includes those in flight, whose leases it ends. */
   expire(through_ms: number, steps: StepBudget): number {
     for (let count = 0; ; count += 1) {
       const ref = this.#oldest();
@@ -321,6 +327,7 @@ export class LaneGroup extends LeaseGroup {
     }
   }
 
+  /** Discards the waiting and the taken messages, and returns their number. */
   purge(): number {
     const count = this.ledger.open_count;
     this.endings.endAllLeases();
@@ -331,7 +338,7 @@ export class LaneGroup extends LeaseGroup {
 
   /**
    * Forgets the waiting and the taken messages, and returns their positions. It also unblocks all keys, and ends an
-   * unfinished replay. The dead letters and the holds stay.
+   * unfinished replay. The dead letters stay, and `scheduler.clear` keeps the holds.
    */
   dropAll(): PositionSet {
     const positions = new PositionSet().addAll(this.waiting).addAll(this.taken);
@@ -398,7 +405,8 @@ export class LaneGroup extends LeaseGroup {
   #configureFilter(): void {
     if (this.filter === null && this.entry.kinds.length > 0) {
       this.filter = new KindFilter(this.source, this);
-      // A filter links the messages of each key by itself, and builds those links while the backlog is scheduled again.
+      // The group has so far found the next message of a key through the partition's chains. A filter has its own, which
+      // `catchUp` fills while it schedules the backlog again. The group is behind until then.
       this.replay.unscheduleAll();
     }
     if (this.filter?.configure(this.entry.kinds)) this.control?.filterChanged();
@@ -422,7 +430,7 @@ export class LaneGroup extends LeaseGroup {
 
   decode(reader: SectionReader): void {
     this.#backlog.decodeProgress(reader);
-    // A snapshot has no lane cursors. The scheduler searches the shared lane lists again, up to the last position.
+    // A snapshot does not say how far the scheduler has read each lane. It searches them again, up to the last position.
     this.scheduler.decode(reader, this.source.messages.last_position);
     for (const part of this.#encodedParts()) part.decode(reader);
   }
