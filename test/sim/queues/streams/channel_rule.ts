@@ -24,6 +24,8 @@ export class ChannelRule implements ChannelObserver {
   readonly #history: History;
   /** The requests of the open subscriptions, by request id. */
   readonly #requests = new Map<string, Request>();
+  /** The leases of the requests that have been delivered. A late copy of a search must not make them count as new. */
+  readonly #delivered = new Map<string, Set<number>>();
   /** The first request ids of the subscriptions that have ended. */
   readonly #ended = new Set<string>();
   /** The ids of the requests that the network has copied. No gateway can know about the leases of a late copy. */
@@ -74,7 +76,9 @@ export class ChannelRule implements ChannelObserver {
     const request = this.#requests.get(request_id);
     if (request === undefined) return;
     this.#close(request, receipts.map(leaseOf), 'is delivered');
-    if (request.open.size === 0) this.#requests.delete(request_id);
+    if (request.open.size > 0) return;
+    this.#requests.delete(request_id);
+    this.#delivered.set(request_id, request.seen);
   }
 
   onEnd(first_id: string, must_search: boolean): void {
@@ -92,7 +96,8 @@ export class ChannelRule implements ChannelObserver {
   #requestOf(target: QueueTarget, request_id: string): Request | undefined {
     if (this.#ended.has(firstIdOf(request_id))) return undefined;
     const digest = digestText(digestOf(request_id));
-    const request: Request = this.#requests.get(request_id) ?? { target, digest, seen: new Set(), open: new Set() };
+    const seen = this.#delivered.get(request_id) ?? new Set();
+    const request: Request = this.#requests.get(request_id) ?? { target, digest, seen, open: new Set() };
     this.#requests.set(request_id, request);
     return request;
   }
