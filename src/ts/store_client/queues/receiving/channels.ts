@@ -5,7 +5,8 @@
  *
  * Normally each channel reserves an even part of the credit, and waits at its partition. When it gets leases, it delivers
  * them to the worker, and waits again under its next request id. Channels suit only a light load. In any other case they
- * all close, and the subscription goes on with single receives, each of which can use the whole credit.
+ * all close, and the subscription goes on with single receives, each of which can use the whole credit. A channel
+ * has found a *backlog* if its reply is full, and reports that further messages are `available`.
  *
  * The channels together:
  *
@@ -18,8 +19,9 @@
  * |         | The subscription is interrupted, or calls `close`                                 | closing    |
  * | closing | Every channel is idle, or `CLOSING_MS` have passed                                | closed     |
  *
- * Closing channels cancel their receives and start no new ones, but still deliver what those return. Once they are
- * closed, the subscription has its credit back, so they release any leases that arrive later.
+ * Closing channels cancel their receives and start no new ones. They still deliver what those return, unless the
+ * subscription is interrupted. Once they are closed, the subscription has its credit back, so they release any leases
+ * that still wait for the worker or arrive later.
  *
  * One channel:
  *
@@ -35,7 +37,8 @@
  * | arrived   | The worker can take a delivery, which uses up the request id     | idle       |
  * |           | The subscription is interrupted, or the channels are closed      | releasing  |
  * | releasing | The release succeeds. The request id will be used again.         | idle       |
- * |           | The release fails, which fails the subscription                  | stuck      |
+ * |           | `#retry` gives up on the release, which fails the subscription   | stuck      |
+ * | stuck     | None: the channel never receives again                           |            |
  */
 import { setMaxListeners } from 'node:events';
 import { Backoff } from '../../../common/time/backoff.js';
@@ -52,11 +55,14 @@ import type { Leases } from './received_messages.js';
 import type { RequestIds } from './request_ids.js';
 import type { SubscribeWait } from './subscriber.js';
 
-/** The duration of one receive. It is short, because the worker remembers every limit since the oldest one began. */
+/**
+ * The duration of one receive. A delivery's `waited_ms` counts from the arrival of a limit, so the worker must remember
+ * every limit that it has sent since the oldest receive began. A short wait keeps those few.
+ */
 const WAIT_MS = 10_000;
 /** The channels close after this time without a delivery, because watches cost less. */
 const IDLE_MS = 30_000;
-/** The channels close if a partition has had no credit for this long, or if the worker has not read a delivery. */
+/** The channels close once, for this long, a partition has had no receive or leases have waited behind a delivery. */
 const STALLED_MS = 20;
 /** How long closing channels may keep their credit, so that a partition without a master does not stall the others. */
 const CLOSING_MS = 500;
@@ -187,7 +193,7 @@ export class Channels {
   #refill(): void {
     const { credit, environment, target } = this.#host;
     const partitions = target.queue.partitions.length;
-    // The credit is known only between deliveries.
+    // During a write, `credit.available` still includes the messages that are being written.
     if (!credit.is_writing) {
       // A partition without a receive comes before the spare channels of the others.
       for (const channel of this.#channels)
@@ -231,10 +237,11 @@ export class Channels {
     const host = this.#host;
     const { environment, credit, master_wait_ms } = host;
     const now_ms = environment.monotonic_ms();
+    // The earlier start makes the master ask for a confirmation from a worker that may have vanished.
     const since_ms = now_ms - waited_ms - (credit.is_silent ? CONFIRMED_WAIT_MS : 0);
     const wait = { since_ms, until_ms: now_ms + WAIT_MS, master_wait_ms, signal: this.#closing.signal };
     const request_id = channel.ids.next;
-    // With `is_first`, the master refuses a channel that opens after its worker has given up on it.
+    // With `is_first`, the master leases nothing if the worker's cancellation of this id has overtaken the call.
     const request = { max, request_id, is_first: true, is_channel: true, ...host.request };
     channel.state = 'receiving';
     channel.limit = credit.latest;
@@ -276,8 +283,8 @@ export class Channels {
   #accept(arrival: Arrival, max: number): void {
     const { channel, leases } = arrival;
     const { messages, available } = leases.reply;
-    // A message to isolate must be the subscription's last delivery, which only a single receive can make. More than `max`
-    // messages come from a late copy of an earlier request.
+    // A worker runs a message to isolate alone, so it must be the last delivery, which only a single receive can make.
+    // More than `max` messages come from a late copy of an earlier request.
     if (messages[0]?.isolate || messages.length > max) {
       this.close();
       void this.#release(channel, leases);
@@ -308,7 +315,8 @@ export class Channels {
         channel.state = 'idle';
       },
       (error: unknown) => {
-        // The release may still take effect, and would then end the leases of the channel's next delivery.
+        // The next receive would repeat the request id, and get these same leases. The release may still take effect,
+        // and would then end them after their delivery.
         channel.state = 'stuck';
         this.#host.fail(error);
       },
@@ -318,7 +326,7 @@ export class Channels {
 
   /**
    * Repeats a call while its partition is unavailable, until the subscription ends. Failing the subscription would stall
-   * the other partitions too. If there are no others, the first error counts.
+   * the other partitions too. If there are no others, it throws the first error without a retry.
    */
   async #retry<Result>(call: () => Promise<Result>): Promise<Result> {
     const { environment, signal, target } = this.#host;

@@ -16,9 +16,9 @@
  * | choosing   | The receive does not wait                                    | (end) asks all partitions             |
  * |            | The queue has one partition, or a busy one                   | subscribed                            |
  * |            | Otherwise                                                    | watching                              |
- * | subscribed | Messages, an abort, or the only partition's empty reply      | (end)                                 |
+ * | subscribed | Messages, an abort, or the only partition's empty reply (3)  | (end)                                 |
  * |            | A watch reports another partition                            | leasing (1)                           |
- * |            | The master is too old, full or missing, or the wait is over  | watching (1)                          |
+ * |            | The subscription is not possible (2), or the wait is over    | watching (1)                          |
  * | watching   | A watch reports partitions                                   | leasing                               |
  * |            | The wait is over                                             | (end) asks all partitions once more   |
  * | leasing    | Messages                                                     | (end)                                 |
@@ -27,6 +27,9 @@
  * |            | It has none                                                  | the state that was due                |
  *
  * (1) If the master has not replied, and a call or an earlier request may have leased messages, `looking_up` comes first.
+ * (2) The master's release lacks `Subscribe`, there is no room for another subscription, or no master is found. The
+ *     `reply` is then null. The receive does not subscribe again.
+ * (3) After an abort, the receive first looks for up to 1 s for the leases of a call that got no reply.
  *
  * A receive with the option `cancel` has no states. It only ends the earlier attempts of its id, and returns their leases.
  */
@@ -46,7 +49,7 @@ import type { Subscribed, Subscriber } from './subscriber.js';
 const ABORTED_LOOK_UP_MS = 1_000;
 /** The time limit of a call that asks the catalog for a setting. */
 const SETTING_CHECK_MS = 1_000;
-/** A master asks for a confirmation if a worker has waited this long. */
+/** A receive that reports a wait of at least this long makes the master ask for a confirmation. */
 export const CONFIRMED_WAIT_MS = 2;
 
 /** The parts of a client that its receives use. */
@@ -116,13 +119,15 @@ export class Receive {
             return (await leaser.findEarlier(target, request, limits).catch(ignoreFailure)) ?? [];
           }
           const next: State = reported === null ? WATCHING : { name: 'leasing', portions: reported };
-          // An empty reply shows that the earlier attempts have leased nothing.
+          // Only a reply shows that the id has no leases. Without one, this call may have leased messages, or an earlier
+          // request whose look-up was skipped. No watch would report those.
           state = reply === null && (is_in_doubt || has_skipped_look_up) ? { name: 'looking_up', next } : next;
           break;
         }
         case 'watching': {
           const portions = await readinessOf(target).next(wait);
           if (portions === null) {
+            // If this node is cut off, the error has an unknown outcome if an earlier request may have leases.
             if (wait.signal?.aborted !== true) connection.checkReachable(target.queue, has_skipped_look_up);
             return options.asks_at_end === false ? [] : leaser.leaseAtEnd(target, request, wait, options);
           }
@@ -219,7 +224,7 @@ function confirmation(subscriber: Subscriber, target: GroupOfQueue, parts: reado
   };
 }
 
-/** Turns the error of an aborted receive into "no messages". Such a receive has released whatever it had leased. */
+/** Turns the error of an aborted receive into "no messages". Such a receive has released the leases that it found. */
 export function noneIfAborted(error: unknown): undefined {
   if (error instanceof PhxError && error.code === 'ABORTED') return undefined;
   throw error;

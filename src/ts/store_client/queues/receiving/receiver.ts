@@ -24,7 +24,7 @@ import { type Leases, type ReceivedMessage, readLeases } from './received_messag
 import { Subscriber } from './subscriber.js';
 import { type Receives, type WorkerName, WorkerReporter } from './worker_reporter.js';
 
-/** The number of `Readiness` objects from which idle ones are discarded. */
+/** Below this many `Readiness` objects, the client keeps even those that have no waiting receive and no watch. */
 const READINESS_CLEANUP_MIN = 64;
 
 /** Receives messages for one client, from any of its queues. */
@@ -53,8 +53,8 @@ export class Receiver {
   }
 
   /**
-   * Leases, confirms and decodes messages. With `onLeases`, the caller confirms them instead. If the signal fires, the
-   * call releases what it has leased, so that no message loses an attempt, and rejects with PhxError ABORTED.
+   * Leases, confirms and decodes messages. With `onLeases`, it leaves the confirmation to the caller. If the signal
+   * fires, `acceptLeases` releases the leases, so that no message loses an attempt, and rejects with PhxError ABORTED.
    */
   async receive(name: string, options: ReceiveOptions = {}): Promise<ReceivedMessage[]> {
     const leases = await this.lease(name, options);
@@ -84,7 +84,7 @@ export class Receiver {
         const parts = await new Receive(this.#tools, target, request, wait, options).run();
         return await acceptLeases(this.#tools, target, parts, options);
       } catch (error) {
-        // A master answers `lease_lost` if another request has cancelled this one.
+        // A master answers `lease_lost` if a receive with the option `cancel` has named this request id.
         if (hasReason(error, 'lease_lost')) return undefined;
         throw error;
       } finally {
@@ -93,7 +93,7 @@ export class Receiver {
     });
   }
 
-  /** Returns an id that no other receive has. */
+  /** Returns a unique id, for use as a request id or a `subscription_id`. */
   newRequestId(): string {
     this.#id_count += 1;
     return `${this.#id_prefix}.${this.#id_count}`;
@@ -128,14 +128,18 @@ export class Receiver {
 }
 
 /**
- * Whether the gateway or the master may give back a receive's leases by themselves, as they do with joint leases that do
- * not fit and with unconfirmed ones. A push forbids that, because it could change the `webhook-id` of a pushed message.
+ * Whether the gateway or the master may give back a receive's leases by themselves. They do so with the parts of a joint
+ * lease that do not fit into one reply, and with unconfirmed leases. A push, which has a `push_revision` above 0, forbids
+ * that, because it could change the `webhook-id` of a pushed message. So it uses neither joint leases nor confirmations.
  */
 function mayRelease({ push_revision = 0 }: ReceiveOptions): boolean {
   return push_revision === 0;
 }
 
-/** `own_id` names this attempt of the request. It is also the request id, unless the caller has chosen one. */
+/**
+ * `own_id` tells this receive from others that repeat its request id, so that Unsubscribe ends only its own wait at a
+ * master. It is also the request id, unless the caller has chosen one.
+ */
 function requestOf(options: ReceiveOptions, own_id: string): Request {
   const { max = 1, per_key = 1, push_revision = 0, suspects_held } = options;
   return {

@@ -9,7 +9,7 @@
  * | State         | Event                                                                  | Next state    |
  * |---------------|------------------------------------------------------------------------|---------------|
  * | idle          | There is credit, the last delivery has been written, and               |               |
- * |               | - this node leads the queue's only partition                           | at_own_master |
+ * |               | - this node leads the only partition, and the queue is not a pub's     | at_own_master |
  * |               | - or else the worker has accepted channels, and they may open (4)      | in_channels   |
  * |               | - or else                                                              | receiving     |
  * | at_own_master | The master refuses or ends the stay, for example at a failover         | idle (1)      |
@@ -25,11 +25,12 @@
  *     neither the next request id nor an earlier channel may still have leases.
  *
  * A worker whose stream has broken subscribes again with the first request id that it has not seen. Such a *repeated*
- * subscription returns the leases of the lost deliveries. Looking for them is slow, so it ignores any higher limit,
- * gets no channels, and ends at its first limit.
+ * subscription returns the leases of the lost deliveries. It looks for leases before each receive, which is slow, so it
+ * should end soon: it ignores any higher limit, gets no channels, and ends at its first limit.
  *
- * A receive with the option `cancel` ends only the call or the stay that waits under its request id. The subscription
- * goes on under the same id, because a busy worker's lease thread makes such receives while its stream is still in use.
+ * Another request may cancel the subscription's current request id (`ReceiveOptions.cancel`). Unlike `interrupt`, that
+ * ends only the call or the stay that waits. The subscription goes on under the same id, because a busy worker cancels
+ * ids while its stream is still in use (docs/internals/lease-thread.md).
  */
 import type { QueueTarget } from '../../../protocol/messages.js';
 import { QueueError } from '../../../protocol/queues/errors.js';
@@ -62,8 +63,12 @@ export interface SubscriptionOptions
   extends Pick<ReceiveOptions, 'max' | 'per_key' | 'lease_ms' | 'worker' | 'joins_partitions' | 'stable_keys'> {
   /** @default 'default' */
   readonly group?: string | undefined;
-  /** The id of the first delivery, and whether an earlier request may have had it. See `ReceiveOptions`. */
+  /** The id of the first delivery. */
   readonly request_id?: string | undefined;
+  /**
+   * Whether an earlier request may have had that id, which makes this a repeated subscription.
+   * @default true if there is a `request_id`
+   */
   readonly repeated?: boolean | undefined;
   /**
    * Takes each delivery but the last, and must not throw. The next one follows only after `resume`.
@@ -94,13 +99,16 @@ type State =
 const IDLE: State = { name: 'idle' };
 const RECEIVING: State = { name: 'receiving' };
 
-/** What is known about the request id of the next delivery. The end of a receive resolves the last two cases. */
+/**
+ * What is known about the request id of the next delivery. A receive that is not interrupted resets it to `unused`, or
+ * to `maybe_used` in a repeated subscription.
+ */
 type NextId =
   /** The id has no leases. */
   | 'unused'
   /** An earlier request may have had the id, so a receive must look for its leases before channels may open. */
   | 'maybe_used'
-  /** Also, the own master has failed during a lease. The subscription must not end as if it had leased nothing. */
+  /** Like `maybe_used`, but the own master has failed during a lease, so `run` must not end as if it had none. */
   | 'maybe_leased';
 
 /** One worker's subscription to one lease group. The caller runs it once, and reports what the worker does. */
@@ -119,7 +127,7 @@ export class Subscription {
   readonly #interruption = new AbortController();
   #state = IDLE;
   #next_id: NextId;
-  /** The channels that were opened last. After they have closed, they may still be finding or releasing leases. */
+  /** The channels that were opened last. After they have closed, they may still be searching for or releasing leases. */
   #last_channels: Channels | undefined;
   /** The error with which channels have ended the subscription. */
   #failure: { readonly error: unknown } | undefined;
@@ -147,7 +155,7 @@ export class Subscription {
     return !this.#credit.is_writing && this.#credit.available > 0;
   }
 
-  /** Takes the number of messages that the subscription may deliver in all. A lower one than before changes nothing. */
+  /** Takes a new limit. It changes nothing if it is not higher, or if this is a repeated subscription. */
   raise(limit: number): void {
     if (this.#is_repeated || !this.#credit.raise(limit)) return;
     if (this.#state.name === 'at_own_master') this.#state.stay.raise();
@@ -179,7 +187,7 @@ export class Subscription {
    */
   async run(): Promise<Delivery | undefined> {
     const last = await this.#deliverAll().finally(() => this.#end());
-    // After a last delivery, the worker searches its channels anyway.
+    // After a last delivery, the worker searches the request ids of its channels for lost leases anyway.
     if (last !== undefined) return last;
     if (this.#failure !== undefined) throw this.#failure.error;
     // After an empty last reply, the worker would not look for leases, and their expiry would count an attempt.
@@ -273,7 +281,8 @@ export class Subscription {
   #relay(target: GroupOfQueue): Promise<Delivery | undefined> {
     const { delay_ms } = this.#policy;
     if (delay_ms > 0) {
-      // The receive ends when the channels are due. At the only partition it is as fast as they are, so it goes on.
+      // With several partitions, the receive ends when the channels are due. With one, a waiting receive delivers as
+      // fast as a channel, so it keeps its full wait.
       const has_one_partition = target.queue.partitions.length === 1;
       return this.#receive(has_one_partition ? RECEIVE_WAIT_MS : Math.min(delay_ms, RECEIVE_WAIT_MS));
     }
@@ -355,7 +364,7 @@ export class Subscription {
   /** Tells the policy what a receive of up to `max` messages has got. Returns the number of channels to offer with it. */
   #planChannels({ target, reply }: Leases, max: number): number | undefined {
     const offered = this.#offer.make(target.queue, this.#credit.available);
-    // The stores' answers then arrive before the channels are due.
+    // Asks now whether the stores support channels, so that the answer is there when the channels are due.
     if (offered !== undefined) this.#receiver.channel_calls.checkSupport(target.queue);
     if (offered !== undefined || this.#offer.accepted_ids !== undefined) {
       // The worker is behind if the receive was full and left messages, or if it has used up all of the credit.
@@ -384,7 +393,7 @@ export class Subscription {
     const { messages } = delivery.reply;
     const { available, delivered, latest } = this.#credit;
     // The leases of an earlier request with this id may exceed the credit. The surplus is not released, because another
-    // stream may have delivered it.
+    // stream may have delivered it. If none has, those leases expire.
     if (messages.length > available) messages.length = available;
     this.#ids.advance(request_id);
     // A worker runs a message to isolate alone, so it could start no further one.

@@ -2,24 +2,45 @@
  * A line has the requests that wait at this replica for the messages of one lease group of one queue, and decides which
  * of them gets the next messages. There are two kinds of waiter:
  *
- * - A subscription waits for one partition. It gets an allotment, and at once proposes a lease for that many messages.
- *   A channel is a subscription whose worker has others too, one or more at each partition.
+ * - A subscription waits for one partition (`queue_id`). It gets an allotment, leaves the line, and at once proposes a
+ *   lease for that many messages. It is either *ordinary* (the kind 'subscription') or a *channel*, whose worker has
+ *   one or more at each partition.
  * - A watch waits for several partitions, on behalf of a gateway's workers. It only learns how many messages each has,
  *   and the gateway then sends a Lease request. A watch may announce how many of those workers are idle.
  *
- * Whenever a waiter enters or messages may have become ready, the line makes one pass, longest-waiting first. Each
- * subscription whose partition has free messages gets an even part of them, and leaves. The first watch that has
- * something to report is woken, and the pass stops there. The line then gives that gateway a turn in which to lease,
- * because the supply does not count what a watch was told, and one message would otherwise wake every waiter. If that
- * watch's idle workers compete with others, the watches of those are woken in the same turn, each with an allotment.
+ * Whenever a waiter enters or messages may have become ready, the line makes one *pass*: it visits the waiters
+ * synchronously, longest-waiting first, until it wakes a watch.
+ *
+ * A subscription gets an allotment if its partition has *free* messages: those that are ready, or that a proposed
+ * command may make ready, and that no other allotment has reserved. Its *rivals* are the workers that compete for them,
+ * its own included (see `#pass`). The size of the allotment follows from these rules (`allotments.ts`):
+ *
+ * 1. Normally it is free / rivals, rounded up, and at most the subscription's credit.
+ * 2. It is the whole credit, even if fewer messages are free, if the subscription is the only rival or its `per_key` is
+ *    above 1. The free messages are just an estimate, which leaves out the later messages of a key.
+ * 3. A subscription whose leases overlap needs credit for its next command. Of the part of its allotment that exceeds
+ *    the free messages, it gets only a quarter, rounded down.
+ *
+ * For example, three subscriptions with a credit of 10 wait, and 7 messages become free. The first gets 3, and the
+ * second 2. The third is then the only rival, so it gets 10, or 2 + 2 if its leases overlap. Its lease finds 2 messages.
+ *
+ * In two cases a subscription gets nothing, and stays in line, although messages are free (`#yieldsToWatch`). One is
+ * that a watch of its partition stands ahead of it. The other is that it is a channel that is not idle yet, while a
+ * watch of its partition announces idle workers, or such workers are expected back.
+ *
+ * A watch is woken once one of its partitions has committed messages, and normally learns their full counts. If its
+ * idle workers compete with others, the line instead divides the messages in proportion to the idle workers, and wakes
+ * every watch that gets some (`#divideBurst`). Neither answer reserves messages, so one message could wake every waiter.
+ * The line therefore pauses, and gives the woken gateways a *turn* in which to lease.
  *
  *   State          Event                                       Next state
  *   serving        `serve`, `enter` or the timer: a pass       serving, or watch_has_turn if the pass wakes a watch
  *   watch_has_turn `serve` or `enter`: no pass                 watch_has_turn
  *   watch_has_turn `resume`, or the timer after 20 ms          serving, and a pass follows
  *
- * The line has one timer. While the line is serving, that timer starts the pass that no command would cause: when a
- * rate limit has a token again, or when the line stops expecting the return of idle workers.
+ * `WaitingLines` calls `resume` when any Lease request of the group has finished, or the lease of an ordinary
+ * subscription. The line has one timer. While the line is serving, that timer starts the pass that no command would
+ * cause: when a rate limit has a token again, or when the line stops expecting the return of idle workers.
  */
 import { assert } from '../../../../errors.js';
 import { IDLE_WAIT_MS } from '../../../../protocol/queues/limits.js';
@@ -91,7 +112,10 @@ export class Line {
   readonly #waiters: Waiter[] = [];
   /** How many of the waiters are channels, by partition. Each stands for a worker that no watch has announced. */
   readonly #channels = new Map<number, number>();
-  /** Until when the idle workers of a woken watch are expected back for the other partitions of their burst, or 0. */
+  /**
+   * Until when the line expects the idle workers of a woken watch back, or 0. Partitions report a burst one by one, so
+   * a gateway with several idle workers soon watches again for the rest. Channels must not take that rest meanwhile.
+   */
   #returning_until_ms = 0;
   #cancelTimer: (() => void) | undefined;
 
@@ -132,7 +156,7 @@ export class Line {
     this.serve();
   }
 
-  /** Makes the waiters of a partition ask it for leases, so that it can refuse them. */
+  /** Answers all waiters of a partition at once, so that they ask it for leases and it can refuse them. */
   interrupt(queue_id: number): void {
     for (const waiter of [...this.#waiters]) {
       if (waiter.kind !== 'watch') {
@@ -151,32 +175,40 @@ export class Line {
   }
 
   /**
-   * Serves the waiters in order, until a watch gets the turn. `passed_over` collects the partitions at which a
-   * subscription has got nothing, so that none behind it overtakes it. `reported` collects the counts that were looked
-   * up for watches, by partition.
+   * Serves the waiters in order, until a watch gets the turn. Each allotment reserves its messages before the next
+   * waiter is visited, so the free messages and the rivals both fall during the pass.
+   *
+   * The rivals of a subscription are the sum of two numbers, one of which includes the subscription itself:
+   *
+   * - The channels that wait at its partition. Those elsewhere belong to the same workers.
+   * - The watches and ordinary subscriptions from here to the end of the line, whatever their partitions. Each counts
+   *   as one. An idle subscription counts the idle workers of all watches instead, if there are at least two and that
+   *   gives more. A worker that drains a backlog is never idle, so it leaves nothing aside for those.
+   *
+   * The pass fills both arguments. `passed_over` gets the partitions at which a subscription has got nothing, so that
+   * none behind it overtakes it. `reported` gets the count of each partition of the visited watches, even if it is 0.
    */
   #pass(passed_over: Set<number>, reported: Map<number, number>): void {
     const waiters = this.#waiters;
-    // Two estimates of the workers that compete for the messages, channels aside: the waiters that the pass has not
-    // visited yet, and the idle workers of all watches.
+    // The watches and ordinary subscriptions from the current waiter on.
     let unvisited = waiters.length;
     for (const count of this.#channels.values()) unvisited -= count;
+    // A watch may also announce workers that have subscribed, so this falls when an ordinary subscription is served.
     let idle_workers = this.#idleWorkersOf('watch');
     for (let at = 0; this.#state === 'serving'; ) {
       const waiter = waiters[at];
       if (waiter === undefined) return;
       if (waiter.kind === 'watch') this.#serveWatch(waiter, reported);
       else if (!passed_over.has(waiter.queue_id)) {
-        // An idle subscription also leaves messages to the idle workers of watches. One that drains a backlog does not.
-        const others =
+        const non_channels =
           idle_workers > 1 && this.#idleWorkers(waiter) > 0 ? Math.max(unvisited, idle_workers) : unvisited;
-        // A worker has a channel at every partition, so only the channels at this partition are rivals.
-        const rivals = others + (this.#channels.get(waiter.queue_id) ?? 0);
+        const rivals = non_channels + (this.#channels.get(waiter.queue_id) ?? 0);
         this.#serveSubscription(waiter, rivals, reported);
         if (!waiter.has_left) passed_over.add(waiter.queue_id);
         else if (waiter.kind === 'subscription') idle_workers -= 1;
       }
       if (waiter.kind !== 'channel') unvisited -= 1;
+      // A waiter that has left is gone from the array, so the next one already has this index.
       if (!waiter.has_left) at += 1;
     }
   }
@@ -190,7 +222,7 @@ export class Line {
     const partition = context.find(target);
     const group = partition?.groups.get(this.group_id);
     if (partition === undefined || group === undefined || !context.leads(context.paxosGroupOf(target))) {
-      // The subscription's attempt to lease fails with the right error.
+      // An allotment of 0 makes the subscription try to lease, which fails with the right error.
       this.#allot(waiter, target, 0);
       return;
     }
@@ -199,6 +231,7 @@ export class Line {
     const available = availability.availableIn(partition, group);
     const free = supply.free(available);
     if (free === 0) return;
+    // A burst closes channels, and their workers return with watches. `#workersOfBurst` then needs their number.
     if (waiter.kind === 'channel') bursts.record(group, rivals);
     const { credit, per_key, overlaps } = waiter.demand;
     assert(credit > 0, 'a subscription in line has credit');
@@ -212,10 +245,12 @@ export class Line {
   /** Whether a subscription must leave the messages of its partition to a watch. */
   #yieldsToWatch(waiter: WaitingSubscription, reported: ReadonlyMap<number, number>): boolean {
     const { queue_id } = waiter;
-    // A watch of this partition has waited longer, and learns of a message only after its commit.
+    // The pass has visited a watch of this partition, which has waited longer. It learns of a message only after the
+    // commit, so the subscription must not lease that message before.
     if (reported.has(queue_id)) return true;
     if (waiter.kind !== 'channel' || this.#idleWorkers(waiter) > 0) return false;
-    // This channel's worker has just had an allotment, so idle workers go first, even if their watch is newer.
+    // This channel has waited less than `IDLE_WAIT_MS`, usually because its worker has just had an allotment. Announced
+    // idle workers go first, even if their watch is newer.
     if (this.#returning_until_ms > 0) return true;
     return this.#waiters.some(
       (each) => each.kind === 'watch' && each.idle_workers > 0 && each.queue_ids.includes(queue_id),
@@ -275,8 +310,8 @@ export class Line {
   }
 
   /**
-   * A watch stands for the idle workers that it has announced. Any other waiter stands for one once it has waited long
-   * enough.
+   * A watch stands for the idle workers that it has announced. A subscription, or a watch that has announced none,
+   * stands for one once it has waited for `IDLE_WAIT_MS` (100 ms).
    */
   #idleWorkers(waiter: Waiter): number {
     if (waiter.kind === 'watch' && waiter.idle_workers !== 0) return waiter.idle_workers;

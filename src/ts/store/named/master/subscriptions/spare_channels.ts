@@ -1,16 +1,18 @@
 /**
  * A worker may have several channels at one partition, so that one of them waits while the lease of another commits. If
- * all of them stood in line, the worker would get several allotments of a burst, and a worker with one channel only
- * one. So only one channel of a worker stands in line at each partition, and its spare channels stand by here.
+ * all of them stood in line, that worker would get more of a burst than a worker with a single channel. So only one
+ * channel of a worker stands in line at each partition, and its spare channels stand by here.
  *
- * The worker's first channel enters the line at once, and keeps the time for which it has already waited. When it
- * leaves the line, with an allotment or without, the oldest spare channel takes over. That one enters at the end of the
- * line.
+ * The worker's first channel enters the line at once, and keeps the time for which it has already waited. One microtask
+ * after it has left the line, with an allotment or without, the oldest spare channel takes over. A channel that arrives
+ * before that microtask becomes a spare too. A spare's wait counts from its promotion, so it enters at the end of the
+ * line, and is not idle. Its entry starts a pass, in which it may get the messages that are left.
  *
  *   State of a spare  Event                                           Next state
  *   standing_by       The worker's channel in the line has left it    promoted: it enters the line
  *   standing_by       Its wait is cancelled                           withdrawn: it gets null
  *   promoted          Its wait is cancelled                           promoted: the line dismisses it, if it still waits
+ *   withdrawn         Its wait is cancelled again                     withdrawn: nothing happens
  */
 import type { Environment } from '../../../../common/time/environment.js';
 import type { QueueTarget } from '../../../../protocol/messages.js';
@@ -35,7 +37,10 @@ interface Spare {
 export class SpareChannels {
   readonly #environment: Environment;
   readonly #enterLine: EnterLine;
-  /** The spare channels by partition and worker, oldest first. A key exists while one of its channels is in line. */
+  /**
+   * The spare channels by partition and worker, oldest first. A key exists while one of its channels is in line, and
+   * until the microtask after that one has left.
+   */
   readonly #spares = new Map<string, Set<Spare>>();
   #count = 0;
 

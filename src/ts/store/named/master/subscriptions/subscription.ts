@@ -8,12 +8,14 @@
  *
  * Request ids let a worker recover a lost reply: it repeats its ids in order, and stops at the first one without
  * leases. Two rules follow. Before it waits under an id, a subscription looks up whether another attempt of the request
- * has left leases under it. And the ids that have leases must have no gap, so an empty lease does not use up its id.
+ * (a repetition, not an attempt of a message) has left leases under it. And the ids that have leases must have no gap,
+ * so an empty lease does not use up its id.
  *
- * While commits are slow, leases may overlap: the subscription goes back in line before its command has ended, and the
- * later commands take the following ids. The replicas grant such a command nothing unless the previous id has leases.
- * Deliveries still leave one at a time, in order. The subscription releases the leases of its later commands whenever
- * it cannot deliver them soon under their ids.
+ * Leases may overlap while commits are slow, the worker has raised its first limit, and the other conditions of
+ * `overlaps` hold. The subscription then goes back in line before its command has ended, and the later commands take the
+ * following ids. The replicas grant such a command nothing unless the previous id has leases. Deliveries still leave one
+ * at a time, in order. The subscription releases the leases of its later commands whenever it cannot deliver them soon
+ * under their ids.
  *
  * The states `committing`, `reading` and `sent` describe the oldest command. In `idle` there is no command.
  *
@@ -37,9 +39,11 @@
  *   releasing   The release succeeds                                    the state that follows "release, then"
  *   releasing   The release fails, or its outcome is unknown            ended with LostDeliveriesError
  *
- * "Release" gives back the leases of the later commands, and passes through `releasing` if there are any. A stall timer
- * may also start that release during `reading` or `sent`, and the next transition then waits for it in the same way. A
- * cancellation is not a state: it only prevents new commands, and the oldest command is still delivered.
+ * "Release" awaits the later commands, and gives their leases back with one further command, which may fail. It passes
+ * through `releasing` if there are any. A stall timer may also start that release during `reading` or `sent`, and the
+ * next transition then waits for it in the same way. A cancellation is not a state: it only prevents new commands. The
+ * oldest command is still delivered, unless the release before that delivery fails. LostDeliveriesError tells the worker
+ * to recover the remaining leases by repeating its request ids.
  */
 import { tryPromise } from '../../../../common/promises/try_promise.js';
 import { nextRequestId } from '../../../../common/stream/stream_versions.js';
@@ -66,8 +70,8 @@ export const PENDING_LEASES_MAX = 8;
 /** Leases of this many messages do not overlap, because smaller batches would lower the throughput. */
 export const LARGE_LEASE = 32;
 /**
- * Leases wait behind an earlier delivery for this long after their grant, and for at most this fraction of their
- * duration.
+ * Leases that wait behind an earlier delivery are released this long after their grant, or after this fraction of their
+ * duration if that is sooner.
  */
 const STALL_MS_MAX = 250;
 const STALL_FRACTION_MAX = 1 / 4;
@@ -85,9 +89,9 @@ export interface SubscriptionTools {
 
 /** The worker's side of a subscription. Neither function may throw. */
 export interface Recipient {
-  /** `limit` is the one under which the messages were leased, and the reply's `waited_ms` counts from its arrival. */
+  /** The messages were leased under `limit`, and the reply's `waited_ms` counts from the arrival of that limit. */
   onDelivery(reply: LeaseResponse, limit: number): void;
-  /** Gets the failure that has ended the subscription, or undefined after a cancellation. */
+  /** Gets the failure that has ended the subscription, or undefined if a cancellation has ended it without one. */
   onEnd(error: unknown): void;
 }
 
@@ -117,7 +121,7 @@ export class Subscription implements MasterSubscription, Demand {
   #since_ms: number | undefined;
   /** The commands that are proposed and not yet delivered, oldest first. Their request ids are consecutive. */
   readonly #pending: PendingLease[] = [];
-  /** Whether the last lease was neither empty, which would void those behind it, nor large. */
+  /** False after a large lease, and after an empty one, because the commands behind an empty one lease nothing. */
   #was_small = true;
   /** The release of the later commands, until a transition waits for it. It resolves to whether it has succeeded. */
   #release: Promise<boolean> | undefined;
@@ -149,7 +153,7 @@ export class Subscription implements MasterSubscription, Demand {
   /** Whether the subscription may propose a command while another is in progress. */
   get overlaps(): boolean {
     const { context, commits } = this.#tools;
-    // A subscription whose limit has never risen may end with any delivery.
+    // Until the limit rises, this may be a single receive, which is cancelled after its first delivery.
     if (!commits.are_slow || !this.#was_small || !this.#has_raised_limit) return false;
     // The supply counts neither the later messages of a key nor the tokens of a rate limit.
     if (this.per_key > 1 || this.#settings?.rate_per_s !== 0) return false;
@@ -194,7 +198,7 @@ export class Subscription implements MasterSubscription, Demand {
     this.#afterRelease(this.#finishOldest);
   }
 
-  /** Ends the subscription: at once if it has no command, and otherwise after the delivery of the oldest one. */
+  /** Ends the subscription: at once if it has no command, and otherwise once the oldest one is delivered or fails. */
   cancel(): void {
     this.#is_cancelled = true;
     this.#leaveLine();
@@ -241,7 +245,7 @@ export class Subscription implements MasterSubscription, Demand {
   }
 
   #overlapIfAllowed(): void {
-    // A command for 0 messages may return any number, so the credit behind it is unknown.
+    // A look-up asks for 0 messages, but returns all leases of its id, so the credit behind it is unknown.
     if (this.#is_cancelled || this.credit <= 0 || !this.#pending[0]?.count) return;
     if (this.#pending.length >= PENDING_LEASES_MAX || !this.overlaps) return;
     try {
@@ -388,7 +392,8 @@ export class Subscription implements MasterSubscription, Demand {
   };
 
   /**
-   * Behind a worker that reads slowly, the leases of the later commands would expire, and that would count an attempt.
+   * Releases the later commands unless the oldest one is finished in time. Behind a worker that reads slowly, their
+   * leases would expire, which counts an attempt. Each delivery has its own timer, from the grant of the next command.
    */
   #startStallTimer(): void {
     const lease_ms = this.#request.lease_ms || (this.#settings?.lease_ms ?? 0);
@@ -431,7 +436,7 @@ export class Subscription implements MasterSubscription, Demand {
 
   #end(error: unknown): void {
     assert(this.#state !== 'ended', 'a subscription ends once');
-    // After a failure, the gateway looks for leases only under the next request id.
+    // The gateway looks for leases only under the next request id. After LostDeliveriesError, the worker tries all.
     assert(this.#pending.length <= 1, 'a subscription releases its later commands before it ends');
     this.#state = 'ended';
     this.#cancelStallTimer?.();

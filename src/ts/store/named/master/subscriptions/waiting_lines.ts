@@ -10,11 +10,11 @@ import { Line, type LineTools, type WaitingWatch } from './line.js';
 import { type OnAllotment, SpareChannels } from './spare_channels.js';
 
 /**
- * A replica refuses subscriptions once its waiters reach this fraction of `waits_max`, because those clients then need
- * watches.
+ * A replica refuses subscriptions once its waiters of all kinds reach this fraction of `waits_max`. The rest is kept for
+ * watches, to which a gateway falls back when its subscription is refused.
  */
 const SUBSCRIPTIONS_FRACTION = 3 / 4;
-/** It refuses channels at half of that, which leaves room for the workers that need just one subscription. */
+/** It refuses channels once all waiters reach 3/8, which leaves room for the workers that need just one subscription. */
 const CHANNELS_FRACTION = SUBSCRIPTIONS_FRACTION / 2;
 
 /**
@@ -49,8 +49,8 @@ export class WaitingLines {
         if (lines?.size === 0) this.#lines.delete(queue_uid);
       },
       onLeaseEnded: (target, kind) => {
-        // A channel's lease does not end a turn, because a spare channel would take the allotments of the woken
-        // watches.
+        // A line does not track whose lease it awaits, so any lease of the group ends a watch's turn, except a channel's.
+        // That worker's spare channel is in line by now, and would take the messages meant for the woken watches.
         if (kind === 'channel') this.changed(target.queue_uid);
         else this.leaseFinished(target);
       },
@@ -81,8 +81,8 @@ export class WaitingLines {
   }
 
   /**
-   * Serves the subscriptions of all groups, right after a send has been proposed. `count` of its messages are due at
-   * once.
+   * Calls `expect` for each group that has a line, right after a send has been proposed. `count` of its messages are due
+   * at once. A group with a filter counts its own among `messages` instead, and so expects none if they are omitted.
    */
   sendProposed(partition: Partition, count: number, messages: readonly SentMessage[] = []): void {
     for (const { group_id } of this.#lines.get(partition.queue.queue_uid)?.values() ?? []) {
@@ -94,7 +94,8 @@ export class WaitingLines {
 
   /**
    * Serves a group's subscriptions right after a command has been proposed that may make `count` messages ready. Their
-   * leases then join the commit of that command.
+   * leases then join the commit of that command. It does nothing if the group is paused, has a rate limit, or is under a
+   * restore hold.
    */
   expect(partition: Partition, group: LeaseGroup, count: number): void {
     if (!this.availability.mayLeaseBeforeCommit(partition, group)) return;
@@ -102,7 +103,7 @@ export class WaitingLines {
     this.#lines.get(partition.queue.queue_uid)?.get(group.entry.group_id)?.serve();
   }
 
-  /** Serves the waiters of a queue whose partitions have changed. */
+  /** Serves a queue's lines, because messages may have become free. A line in which a watch has the turn stays paused. */
   changed(queue_uid: number): void {
     for (const line of this.#lines.get(queue_uid)?.values() ?? []) line.serve();
   }
@@ -117,7 +118,7 @@ export class WaitingLines {
     this.#lines.get(queue_uid)?.get(group_id)?.resume();
   }
 
-  /** Makes the waiters of a partition ask it for leases, so that it can refuse them. */
+  /** Makes the waiters of a partition ask it for leases, so that it can refuse some once it demands `stable_keys`. */
   interrupt({ queue_uid, queue_id }: QueueTarget): void {
     for (const line of [...(this.#lines.get(queue_uid)?.values() ?? [])]) line.interrupt(queue_id);
   }
@@ -128,12 +129,13 @@ export class WaitingLines {
     for (const line of [...this.#lines.values()].flatMap((lines) => [...lines.values()])) line.close();
   }
 
+  /** Throws unless the waiters of all kinds are fewer than this fraction of `waits_max`. */
   #checkRoom(fraction: number): void {
     if (this.#is_closed) throw new QueueError('unavailable', 'this replica is stopping');
     if (this.count < this.#context.options.wait_limits.waits_max * fraction) return;
     throw new QueueError(
       'overloaded',
-      `this replica already has ${this.count} watches: try again later, or add a store`,
+      `this replica already has ${this.count} waiting requests: try again later, or add a store`,
     );
   }
 
