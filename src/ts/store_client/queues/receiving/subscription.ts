@@ -3,7 +3,7 @@
  * and passes them on one delivery at a time, each under the next request id.
  *
  * Normally the queue has one partition, and the SDK has connected to its leader. The subscription then stays at the
- * master on this thread, which keeps the credit (own_master.ts). Otherwise the credit stays here, and each delivery
+ * master on this thread, which keeps the credit (local_subscription.ts). Otherwise the credit stays here, and each delivery
  * takes one receive (receive.ts). Under a light load, several receives wait at once as channels (channels.ts).
  *
  * | State         | Event                                                                  | Next state    |
@@ -43,7 +43,7 @@ import { ChannelOffer } from './channel_offer.js';
 import { ChannelPolicy, channelCount } from './channel_policy.js';
 import { type ChannelHost, Channels } from './channels.js';
 import { Credit, type Limit } from './credit.js';
-import { type OwnMaster, OwnMasterStay } from './own_master.js';
+import { type OwnMaster, OwnMasterStay } from './local_subscription.js';
 import { noneIfAborted } from './receive.js';
 import type { ReceiveOptions } from './receive_options.js';
 import type { Delivery, Leases } from './received_messages.js';
