@@ -192,7 +192,7 @@ export class StreamWorker {
         ...fields,
         stable_keys: request.queue.settings.stable_keys,
         onDelivery: (delivery) => void write(delivery, true).catch(reject),
-        ownMaster: (target) => (is_beside_master ? this.#masterOf(target, gateway, mayFindLeases) : undefined),
+        localMaster: (target) => (is_beside_master ? this.#masterOf(target, gateway, mayFindLeases) : undefined),
       });
       this.#profile.onOpen?.(fields.request_id, {
         cancel: () => gateway.deliver(() => subscription.interrupt()),

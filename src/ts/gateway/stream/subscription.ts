@@ -1,7 +1,7 @@
 /**
  * The stream's side of a subscription. A SUBSCRIBE is admitted once, like a receive, and then runs a `Subscription` of the
  * store client. Each delivery is encoded, and written as a reply of its own. Once it has left, the caller's rights and
- * limits are checked again, and the subscription resumes. So at most one delivery is on its way at a time.
+ * limits are checked again, and the subscription resumes. So at most one delivery is in flight at a time.
  *
  * | State      | Event                                                             | Next state                    |
  * |------------|-------------------------------------------------------------------|-------------------------------|

@@ -218,7 +218,7 @@ export class Lease {
     return now_ms - this.#confirmed_ms <= CONFIRMED_MS_MAX && this.#confirmed_ms > (this.#settlers.ended_ms ?? 0);
   }
 
-  /** Makes `isConfirmed` false until the next extension, for a delivery that may have been on its way for long. */
+  /** Makes `isConfirmed` false until the next extension, for a delivery that may have been in flight for long. */
   markUnconfirmed(): void {
     this.#confirmed_ms = Number.NEGATIVE_INFINITY;
   }

@@ -31,7 +31,7 @@ import type { LoadShedder, WaitingInput } from './load_shedder.js';
 
 /** A read is passed on in slices of this size, because it may contain a thousand small requests. */
 const SLICE_BYTES = 16 * 1024;
-/** Once a server's sockets have queued this much in all, each of them stops reading and waits for a turn to go on. */
+/** Once a server's sockets have queued this much in all, each of them stops reading and waits for a turn to resume. */
 const QUEUED_BYTES_MAX = 8 * 1024 * 1024;
 
 /** The bytes of one read, or null for the end of the input. */

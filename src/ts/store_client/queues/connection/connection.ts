@@ -229,7 +229,7 @@ export class QueueConnection {
   }
 
   /** Returns the store of this process if it is the master of a partition. */
-  ownMaster(target: QueueTarget): OwnStore | undefined {
+  localMaster(target: QueueTarget): OwnStore | undefined {
     return this.#direct?.masterOf(target);
   }
 

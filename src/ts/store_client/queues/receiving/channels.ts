@@ -5,7 +5,7 @@
  *
  * Normally each channel reserves an even part of the credit, and waits at its partition. When it gets leases, it delivers
  * them to the worker, and waits again under its next request id. Channels suit only a light load. In any other case they
- * all close, and the subscription goes on with single receives, each of which can use the whole credit. A channel
+ * all close, and the subscription continues with single receives, each of which can use the whole credit. A channel
  * has found a *backlog* if its reply is full, and reports that further messages are `available`.
  *
  * The channels together:

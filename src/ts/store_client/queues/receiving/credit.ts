@@ -5,7 +5,7 @@
  * whenever a slot becomes free. The *credit* is the limit minus the messages delivered so far. Because the limit is a
  * total, a lost or repeated frame cannot give a worker too many messages.
  *
- * Only one delivery is on its way to the worker at a time, so a worker that does not read gets no further leases.
+ * Only one delivery is in flight to the worker at a time, so a worker that does not read gets no further leases.
  *
  * | State   | Event                                             | Next state |
  * |---------|---------------------------------------------------|------------|

@@ -1,7 +1,7 @@
 /**
- * A subscription's stay at the master on this thread. The master keeps the credit and delivers again and again, so no
- * delivery needs a call. It counts from zero, whereas the worker counts from the start of its subscription, so this file
- * translates the limits between them.
+ * A local subscription: the part of a worker's subscription that runs at the master on this thread. The master keeps the
+ * credit and delivers again and again, so no delivery needs a call. It counts from zero, whereas the worker counts from
+ * the start of its subscription, so this file translates the limits between them.
  */
 import type { Environment } from '../../../common/time/environment.js';
 import type { Init, LeaseRequest, LeaseResponse } from '../../../protocol/messages.js';
@@ -12,37 +12,37 @@ import type { Credit } from './credit.js';
 import type { Delivery } from './received_messages.js';
 
 /** The master of a partition that runs on this thread. */
-export type OwnMaster = Pick<OwnStore, 'subscribe'>;
+export type LocalMaster = Pick<OwnStore, 'subscribe'>;
 
-/** What a stay needs of its subscription. */
-export interface StayHost {
+/** What a local subscription needs of the worker's subscription. */
+export interface LocalSubscriptionHost {
   readonly environment: Environment;
   readonly credit: Credit;
   readonly target: GroupOfQueue;
   /** Passes a delivery on to the worker, or returns it if it is the last. */
   take(delivery: Delivery): Delivery | undefined;
-  /** Gets the failure or the return code with which the master has ended the stay. */
+  /** Gets the failure or the return code with which the master has ended the local subscription. */
   onFailure(failure: QueueError | number): void;
 }
 
-/** One stay. Its subscription tells it about each change of the credit. */
-export class OwnMasterStay {
-  readonly #host: StayHost;
-  /** The number of messages that were delivered before the stay. */
+/** One local subscription. The worker's subscription tells it about each change of the credit. */
+export class LocalSubscription {
+  readonly #host: LocalSubscriptionHost;
+  /** The number of messages that were delivered before it began. */
   readonly #offset: number;
-  /** Set from `run` until the master ends the stay. */
+  /** Set from `run` until the master ends the local subscription. */
   #at_master: MasterSubscription | undefined;
 
-  constructor(host: StayHost) {
+  constructor(host: LocalSubscriptionHost) {
     this.#host = host;
     this.#offset = host.credit.delivered;
   }
 
   /**
-   * Resolves to the subscription's last delivery, or to undefined if the master refuses or ends the stay before that.
+   * Resolves to the subscription's last delivery, or to undefined if the master refuses or ends it before that.
    * Rejects with LostDeliveriesError if the master may have leases under several request ids.
    */
-  run(master: OwnMaster, request: Init<LeaseRequest>): Promise<Delivery | undefined> {
+  run(master: LocalMaster, request: Init<LeaseRequest>): Promise<Delivery | undefined> {
     const { environment, credit, target, take, onFailure } = this.#host;
     const first = credit.latest;
     // The master measures the wait under the first limit only from now on.
@@ -83,7 +83,7 @@ export class OwnMasterStay {
     this.#at_master?.resume(count);
   }
 
-  /** Ends the stay. A lease whose commit is in progress still becomes the last delivery. */
+  /** Ends the local subscription. A lease whose commit is in progress still becomes the last delivery. */
   cancel(): void {
     this.#at_master?.cancel();
     // The master would otherwise wait for a worker that may never read.

@@ -3,21 +3,21 @@
  * and passes them on one delivery at a time, each under the next request id.
  *
  * Normally the queue has one partition, and the SDK has connected to its leader. The subscription then stays at the
- * master on this thread, which keeps the credit (local_subscription.ts). Otherwise the credit stays here, and each delivery
- * takes one receive (receive.ts). Under a light load, several receives wait at once as channels (channels.ts).
+ * master on this thread, which keeps the credit (local_subscription.ts). Otherwise the credit stays here, and each
+ * delivery takes one receive (receive.ts). Under a light load, several receives wait at once as channels (channels.ts).
  *
- * | State         | Event                                                                  | Next state    |
- * |---------------|------------------------------------------------------------------------|---------------|
- * | idle          | There is credit, the last delivery has been written, and               |               |
- * |               | - this node leads the only partition, and the queue is not a pub's     | at_own_master |
- * |               | - or else the worker has accepted channels, and they may open (4)      | in_channels   |
- * |               | - or else                                                              | receiving     |
- * | at_own_master | The master refuses or ends the stay, for example at a failover         | idle (1)      |
- * | in_channels   | The channels have closed                                               | idle          |
- * | receiving     | The receive delivers, or its wait ends                                 | idle          |
- * | any           | The last delivery (2), a failure, or `interrupt` (3)                   | ended         |
+ * | State           | Event                                                              | Next state      |
+ * |-----------------|--------------------------------------------------------------------|-----------------|
+ * | idle            | There is credit, the last delivery has been written, and           |                 |
+ * |                 | - this node leads the only partition, and the queue is not a pub's | at_local_master |
+ * |                 | - or else the worker has accepted channels, and they may open (4)  | in_channels     |
+ * |                 | - or else                                                          | receiving       |
+ * | at_local_master | The master refuses or ends it, for example at a failover           | idle (1)        |
+ * | in_channels     | The channels have closed                                           | idle            |
+ * | receiving       | The receive delivers, or its wait ends                             | idle            |
+ * | any             | The last delivery (2), a failure, or `interrupt` (3)               | ended           |
  *
- * (1) The next round skips the own master. A receive finds the next master, a newer queue, or the right error.
+ * (1) The next round skips the local master. A receive finds the next master, a newer queue, or the right error.
  * (2) A delivery is the last if it has a message to isolate, if it fills the limit of a repeated subscription, if it
  *     follows `interrupt`, or if the caller has passed no `onDelivery`. `run` returns it.
  * (3) The subscription first awaits its calls in progress, because they may have leased messages.
@@ -29,8 +29,8 @@
  * should end soon: it ignores any higher limit, gets no channels, and ends at its first limit.
  *
  * Another request may cancel the subscription's current request id (`ReceiveOptions.cancel`). Unlike `interrupt`, that
- * ends only the call or the stay that waits. The subscription goes on under the same id, because a busy worker cancels
- * ids while its stream is still in use (docs/internals/lease-thread.md).
+ * ends only the call or the local subscription that waits. The subscription continues under the same id, because a
+ * busy worker cancels ids while its stream is still in use (docs/internals/lease-thread.md).
  */
 import type { QueueTarget } from '../../../protocol/messages.js';
 import { QueueError } from '../../../protocol/queues/errors.js';
@@ -43,7 +43,7 @@ import { ChannelOffer } from './channel_offer.js';
 import { ChannelPolicy, channelCount } from './channel_policy.js';
 import { type ChannelHost, Channels } from './channels.js';
 import { Credit, type Limit } from './credit.js';
-import { type OwnMaster, OwnMasterStay } from './local_subscription.js';
+import { type LocalMaster, LocalSubscription } from './local_subscription.js';
 import { noneIfAborted } from './receive.js';
 import type { ReceiveOptions } from './receive_options.js';
 import type { Delivery, Leases } from './received_messages.js';
@@ -79,7 +79,7 @@ export interface SubscriptionOptions
    * Returns the master of a partition if it runs on this thread.
    * @default the client's own store
    */
-  readonly ownMaster?: (target: QueueTarget) => OwnMaster | undefined;
+  readonly localMaster?: (target: QueueTarget) => LocalMaster | undefined;
 }
 
 /** The parts of a client that its subscriptions use. */
@@ -92,7 +92,7 @@ export interface SubscriptionClient {
 type State =
   /** `wake` is set while the subscription waits for credit or for `resume`. */
   | { readonly name: 'idle'; readonly wake?: () => void }
-  | { readonly name: 'at_own_master'; readonly stay: OwnMasterStay }
+  | { readonly name: 'at_local_master'; readonly local: LocalSubscription }
   | { readonly name: 'in_channels'; readonly channels: Channels }
   | { readonly name: 'receiving' | 'ended' };
 
@@ -108,7 +108,7 @@ type NextId =
   | 'unused'
   /** An earlier request may have had the id, so a receive must look for its leases before channels may open. */
   | 'maybe_used'
-  /** Like `maybe_used`, but the own master has failed during a lease, so `run` must not end as if it had none. */
+  /** Like `maybe_used`, but the local master has failed during a lease, so `run` must not end as if it had none. */
   | 'maybe_leased';
 
 /** One worker's subscription to one lease group. The caller runs it once, and reports what the worker does. */
@@ -158,7 +158,7 @@ export class Subscription {
   /** Takes a new limit. It changes nothing if it is not higher, or if this is a repeated subscription. */
   raise(limit: number): void {
     if (this.#is_repeated || !this.#credit.raise(limit)) return;
-    if (this.#state.name === 'at_own_master') this.#state.stay.raise();
+    if (this.#state.name === 'at_local_master') this.#state.local.raise();
     else this.#wake();
   }
 
@@ -170,14 +170,14 @@ export class Subscription {
   /** Reports that a delivery has left with this many messages. A worker that does not read gets no further leases. */
   resume(count: number): void {
     this.#credit.endDelivery(count);
-    if (this.#state.name === 'at_own_master') this.#state.stay.resume(count);
+    if (this.#state.name === 'at_local_master') this.#state.local.resume(count);
     else this.#wake();
   }
 
   /** Makes `run` end soon. */
   interrupt(): void {
     this.#interruption.abort();
-    if (this.#state.name === 'at_own_master') this.#state.stay.cancel();
+    if (this.#state.name === 'at_local_master') this.#state.local.cancel();
     else this.#wake();
   }
 
@@ -198,16 +198,16 @@ export class Subscription {
   /** Each round of the loop leaves the state `idle` once, and returns to it. */
   async #deliverAll(): Promise<Delivery | undefined> {
     const { signal } = this.#interruption;
-    let was_at_own_master = false;
+    let was_at_local_master = false;
     for (;;) {
       while (!signal.aborted && !this.is_waiting) await this.#nextChange();
       const target = signal.aborted ? undefined : await this.#findGroup();
       if (target === undefined || signal.aborted) return undefined;
-      const master: OwnMaster | undefined = was_at_own_master ? undefined : this.#ownMaster(target);
-      const last = await (master === undefined ? this.#relay(target) : this.#stayAt(master, target));
+      const master: LocalMaster | undefined = was_at_local_master ? undefined : this.#localMaster(target);
+      const last = await (master === undefined ? this.#relay(target) : this.#subscribeAt(master, target));
       if (last !== undefined || signal.aborted) return last;
       this.#state = IDLE;
-      was_at_own_master = master !== undefined;
+      was_at_local_master = master !== undefined;
       this.#credit.noteWait();
     }
   }
@@ -236,15 +236,15 @@ export class Subscription {
   }
 
   /** Returns the master of the queue's only partition, if it runs on this thread. */
-  #ownMaster(target: GroupOfQueue): OwnMaster | undefined {
+  #localMaster(target: GroupOfQueue): LocalMaster | undefined {
     // A pub may gain partitions.
     if (target.queue.partitions.length !== 1 || target.queue.pub_id !== 0) return undefined;
-    const { ownMaster = (address) => this.#connection.ownMaster(address) } = this.#options;
-    return ownMaster(this.#connection.targetOf({ index: 0, ...target }));
+    const { localMaster = (address) => this.#connection.localMaster(address) } = this.#options;
+    return localMaster(this.#connection.targetOf({ index: 0, ...target }));
   }
 
-  /** The state `at_own_master`. */
-  #stayAt(master: OwnMaster, target: GroupOfQueue): Promise<Delivery | undefined> {
+  /** The state `at_local_master`. */
+  #subscribeAt(master: LocalMaster, target: GroupOfQueue): Promise<Delivery | undefined> {
     const { per_key = 1, lease_ms, worker, stable_keys } = this.#options;
     const request = {
       target: this.#connection.targetOf({ index: 0, ...target }),
@@ -258,21 +258,21 @@ export class Subscription {
       confirms: true,
       stable_keys,
     };
-    const stay = new OwnMasterStay({
+    const local = new LocalSubscription({
       environment: this.#connection.environment,
       credit: this.#credit,
       target,
       // The master advances its own copy of the request id in the same way.
       take: (delivery) => this.#take(delivery, this.#ids.next),
       onFailure: (failure) => {
-        // An interrupted stay waits only for a lease that is in progress, so that lease is what has failed.
+        // An interrupted local subscription waits only for a lease that is in progress, so that lease is what has failed.
         const may_have_leased = this.#interruption.signal.aborted || isOutcomeUnknown(failure);
         this.#next_id = may_have_leased ? 'maybe_leased' : 'maybe_used';
       },
     });
     const receives = this.#receiver.countWorker(target, worker);
-    this.#state = { name: 'at_own_master', stay };
-    return stay.run(master, request).finally(() => {
+    this.#state = { name: 'at_local_master', local };
+    return local.run(master, request).finally(() => {
       if (receives !== undefined) receives.active -= 1;
     });
   }
@@ -310,8 +310,8 @@ export class Subscription {
       master_wait_ms: target.queue.partitions.length === 1 ? MASTER_WAIT_MS : undefined,
       signal: this.#interruption.signal,
       deliver: (leases, limit, channel) => {
-        // Once this node has become the leader, a stay at its master is cheaper.
-        if (this.#ownMaster(target) !== undefined) channels.close();
+        // Once this node has become the leader, a local subscription is cheaper.
+        if (this.#localMaster(target) !== undefined) channels.close();
         this.#passOn(this.#toDelivery(leases, limit, { channel }));
       },
       fail: (error) => {

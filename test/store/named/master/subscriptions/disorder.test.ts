@@ -87,8 +87,15 @@ async function runDisorder(t: ExecutionContext, { is_own, partitions, has_large 
       if (delay_ms === 0) resume();
       else clock.after(delay_ms, resume);
     };
-    const ownMaster = () => (is_own && !faults.is_deposed ? own : undefined);
-    const subscription = client.subscribe('q', { max, request_id, repeated, lease_ms: 60_000, onDelivery, ownMaster });
+    const localMaster = () => (is_own && !faults.is_deposed ? own : undefined);
+    const subscription = client.subscribe('q', {
+      max,
+      request_id,
+      repeated,
+      lease_ms: 60_000,
+      onDelivery,
+      localMaster,
+    });
     const raise = (limit: number): void => {
       state.limit = Math.max(state.limit, limit);
       subscription.raise(limit);

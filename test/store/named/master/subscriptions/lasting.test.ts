@@ -9,7 +9,7 @@ import { like } from '../../../../support/like.js';
 import { startVirtual } from '../../../../support/virtual_store.js';
 import { message, sendAll } from '../../fixture.js';
 
-/** Subscribes at an own master that does nothing by itself. Receives go to the store, which stands for the next master. */
+/** Subscribes at a local master that does nothing by itself. Receives go to the store, which stands for the next master. */
 async function start(t: ExecutionContext, { leads = true } = {}) {
   const virtual = startVirtual(t);
   const { clock, client, run } = virtual;
@@ -20,7 +20,7 @@ async function start(t: ExecutionContext, { leads = true } = {}) {
     own.recipient = recipient;
     return { start: ignore, raise: ignore, resume: ignore, cancel: () => recipient.onEnd(undefined), confirm: ignore };
   };
-  const subscription = client.subscribe('q', { ownMaster: () => (own.leads ? { subscribe } : undefined) });
+  const subscription = client.subscribe('q', { localMaster: () => (own.leads ? { subscribe } : undefined) });
   const running = subscription.run();
   await clock.advance(10);
   function fail(result: number): void {
@@ -94,7 +94,7 @@ test("subscriptions beyond the number that their own node's master holds share a
     failDirect: () => t.fail(),
   };
   const own = store.service.direct(server, { ip: '127.0.0.1', port: 1, paxos_port: 0 });
-  const running = Array.from({ length: 120 }, () => client.subscribe('q', { ownMaster: () => own }).run());
+  const running = Array.from({ length: 120 }, () => client.subscribe('q', { localMaster: () => own }).run());
   await clock.advance(1_000);
   t.is(store.queues.lines.count, 76);
   await run(sendAll(client, 'q', ...running.map(() => message('a'))));

@@ -48,7 +48,7 @@ async function start(t: ExecutionContext, { credit = 100, idle_fraction = 1, lev
       request_id,
       repeated,
       lease_ms: LEASE_MS,
-      ownMaster: () => own,
+      localMaster: () => own,
       onDelivery({ reply, confirm }) {
         confirm?.();
         reader.deliveries.push(numbersOf(reply));
@@ -149,7 +149,7 @@ test('the number of leases in progress is limited', async (t) => {
   t.is(worker.deliveries.flat().length, PENDING_LEASES_MAX + 2);
 });
 
-test('a subscription that finds no room to overlap its leases goes on after its next delivery', async (t) => {
+test('a subscription that finds no room to overlap its leases continues after its next delivery', async (t) => {
   const { store, log, worker, trickle, commits } = await start(t);
   const { wait_limits } = store.queues.context.options;
   const { waits_max } = wait_limits;

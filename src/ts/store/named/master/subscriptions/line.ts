@@ -141,11 +141,11 @@ export class Line {
     if (this.#state === 'watch_has_turn') return;
     const began_ms = this.#now();
     if (this.#returning_until_ms <= began_ms) this.#returning_until_ms = 0;
-    const passed_over = new Set<number>();
+    const unserved = new Set<number>();
     const reported = new Map<number, number>();
-    this.#pass(passed_over, reported);
+    this.#pass(unserved, reported);
     this.#reportIfUnused();
-    this.#scheduleNextPass(began_ms, passed_over, reported);
+    this.#scheduleNextPass(began_ms, unserved, reported);
   }
 
   /** Ends the turn of a watch, if there is one, and makes a pass. */
@@ -185,10 +185,10 @@ export class Line {
    *   as one. An idle subscription counts the idle workers of all watches instead, if there are at least two and that
    *   gives more. A worker that drains a backlog is never idle, so it leaves nothing aside for those.
    *
-   * The pass fills both arguments. `passed_over` gets the partitions at which a subscription has got nothing, so that
+   * The pass fills both arguments. `unserved` gets the partitions at which a subscription has got nothing, so that
    * none behind it overtakes it. `reported` gets the count of each partition of the visited watches, even if it is 0.
    */
-  #pass(passed_over: Set<number>, reported: Map<number, number>): void {
+  #pass(unserved: Set<number>, reported: Map<number, number>): void {
     const waiters = this.#waiters;
     // The watches and ordinary subscriptions from the current waiter on.
     let unvisited = waiters.length;
@@ -199,12 +199,12 @@ export class Line {
       const waiter = waiters[at];
       if (waiter === undefined) return;
       if (waiter.kind === 'watch') this.#serveWatch(waiter, reported);
-      else if (!passed_over.has(waiter.queue_id)) {
+      else if (!unserved.has(waiter.queue_id)) {
         const non_channels =
           idle_workers > 1 && this.#idleWorkers(waiter) > 0 ? Math.max(unvisited, idle_workers) : unvisited;
         const rivals = non_channels + (this.#channels.get(waiter.queue_id) ?? 0);
         this.#serveSubscription(waiter, rivals, reported);
-        if (!waiter.has_left) passed_over.add(waiter.queue_id);
+        if (!waiter.has_left) unserved.add(waiter.queue_id);
         else if (waiter.kind === 'subscription') idle_workers -= 1;
       }
       if (waiter.kind !== 'channel') unvisited -= 1;
@@ -365,10 +365,10 @@ export class Line {
   }
 
   /** Sets the timer if time alone can give messages to a waiter that the pass from `began_ms` has left in line. */
-  #scheduleNextPass(began_ms: number, passed_over: ReadonlySet<number>, reported: ReadonlyMap<number, number>): void {
+  #scheduleNextPass(began_ms: number, unserved: ReadonlySet<number>, reported: ReadonlyMap<number, number>): void {
     if (this.#state === 'watch_has_turn' || this.#is_unused) return;
     let next_ms = this.#returning_until_ms || Number.POSITIVE_INFINITY;
-    for (const queue_id of [...passed_over, ...reported.keys()]) {
+    for (const queue_id of [...unserved, ...reported.keys()]) {
       const until_ms = this.#tools.availability.throttledUntilMs(this.#targetAt(queue_id));
       // A wait for tokens that has ended during the pass may have turned a waiter away, so it needs the timer too.
       if (until_ms > began_ms) next_ms = Math.min(next_ms, until_ms);
