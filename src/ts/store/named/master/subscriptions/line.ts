@@ -33,6 +33,11 @@
  * every watch that gets some (`#divideBurst`). Neither answer reserves messages, so one message could wake every waiter.
  * The line therefore pauses, and gives the woken gateways a *turn* in which to lease.
  *
+ * If this replica is no longer the master, or the group is gone, a subscription gets an allotment of 0, so that its
+ * lease fails with the right error. A watch outlasts a failover: a replica that is not the master counts no messages for
+ * it, so it stays in line. A master counts 1 message for a group or a partition that was deleted or has moved. That wakes
+ * the watch as usual, and the gateway's Lease request then learns the reason.
+ *
  *   State          Event                                       Next state
  *   serving        `serve`, `enter` or the timer: a pass       serving, or watch_has_turn if the pass wakes a watch
  *   watch_has_turn `serve` or `enter`: no pass                 watch_has_turn
