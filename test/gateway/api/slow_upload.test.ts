@@ -7,7 +7,7 @@ test('a slow upload leaves a send all of its time for retries', (t) => {
   let now_ms = 0;
   performance.now = () => now_ms;
   t.teardown(() => void Reflect.deleteProperty(performance, 'now'));
-  const traffic = { add: () => undefined, small_sends: { hasRoom: () => true, hold: () => undefined } };
+  const traffic = { add: () => undefined, small_sends: { hasRoom: () => true, charge: () => undefined } };
   const exchange: Exchange = Reflect.construct(Exchange, [traffic, false]);
   now_ms += 2 * TIMEOUT_MS;
   void exchange.waitToSend(1);

@@ -185,7 +185,7 @@ test('a rejected chunk leaves the previous checkpoint current, and the next one 
 
 test('appends nothing of a checkpoint for which the reserve has no space', async (t) => {
   const log = await open(t, 'portable', folderInMemory(t), { segment_bytes: SEGMENT_BYTES });
-  const store = new CheckpointStore(Object.create(log, { reserve: { value: { claim: () => null } } }));
+  const store = new CheckpointStore(Object.create(log, { reserve: { value: { reserveSpace: () => null } } }));
   await t.throwsAsync(store.write(GROUP, checkpoint(5, 2 * CHUNK_BYTES)), { code: 'LOG_FULL' });
   t.deepEqual(await instancesOf(log, SHADOW), []);
 });
