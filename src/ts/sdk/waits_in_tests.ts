@@ -48,7 +48,9 @@ export async function untilIdle(client: Client, options: IdleOptions = {}): Prom
   if (!(client instanceof Client)) throw argumentError(`untilIdle needs a client, not ${describeValue(client)}`);
   const { ignore = [], timeoutMs, signal } = IDLE_OPTIONS.read(options);
   const timeout_ms = readTimeout('timeoutMs', timeoutMs, IDLE_TIMEOUT_MS);
-  const [session, ignored, until_ms] = [Client.sessionOf(client), namesOf(ignore), now() + timeout_ms];
+  const session = Client.sessionOf(client);
+  const ignored = namesOf(ignore);
+  const until_ms = now() + timeout_ms;
   if (signal?.aborted) throw abortError(signal);
   const poll = new AbortController();
   const forgetSignal = signal && onAbort(signal, () => poll.abort(signal.reason));

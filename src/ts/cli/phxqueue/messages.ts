@@ -152,7 +152,8 @@ export function withOptionalColumns(messages: readonly (Message & Progress)[], .
   };
   if (kinds.some(Boolean)) insert(header.indexOf('KEY'), 'KIND', kinds);
   if (messages.some(hasLane)) {
-    const [priorities, tenants] = [messages.map(({ priority }) => priority), messages.map(({ tenant }) => tenant)];
+    const priorities = messages.map(({ priority }) => priority);
+    const tenants = messages.map(({ tenant }) => tenant);
     insert(header.indexOf('KEY'), 'PRIORITY', priorities);
     insert(header.indexOf('KEY'), 'TENANT', tenants);
   }

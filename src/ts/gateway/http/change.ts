@@ -48,7 +48,8 @@ export async function beginChange(reply: FastifyReply, clock: () => number): Pro
   const text = headers['phxqueue-change'];
   if (text === undefined) return { change: unstampedChange(request), signal: gone.signal };
   const stamp = parseStamp(String(text));
-  const [now_ms, monotonic_ms] = [clock(), performance.now()];
+  const now_ms = clock();
+  const monotonic_ms = performance.now();
   reply.header('phxqueue-time', now_ms);
   checkAwaited(stamp, now_ms);
   const change = {

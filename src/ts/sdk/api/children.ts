@@ -92,7 +92,9 @@ export function spawnChildren<Input, Body>(
   const copy: BatchMessage<Input>[] | undefined = Array.isArray(children) ? [...children] : undefined;
   const early = encodeFirst(destination, copy ?? []);
   let messages: Outgoing[] = [];
-  let [seen, stored, bytes] = [0, 0, 0];
+  let seen = 0;
+  let stored = 0;
+  let bytes = 0;
   const store = async ({ timeout }: Action, done: boolean): Promise<WriteReply> => {
     if (timeout !== undefined) throw timeout;
     const part = { name: call.name, queue: queue.name, first_index: stored, done, ...fields };

@@ -116,7 +116,8 @@ export class Group {
   /** Reads the tenants that have the most messages in the group, largest backlog first. `limit` is at most 1,000. */
   async tenants(options: { readonly limit?: number } = {}): Promise<TenantInfo[]> {
     const { limit = 100 } = TENANTS_OPTIONS.read(options);
-    const [path, query] = [pathOf(this.#queue, 'tenants'), { group: this.name, limit }];
+    const path = pathOf(this.#queue, 'tenants');
+    const query = { group: this.name, limit };
     return (await this.#session.request<{ tenants: object[] }>('GET', path, { query })).tenants.map((json) =>
       toCamelCase(json),
     );

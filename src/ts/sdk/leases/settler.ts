@@ -134,7 +134,8 @@ export class Settler {
 
 /** How many of the waiting receipts fit into one request. */
 function requestLength(pending: readonly Pending[]): number {
-  let [length, bytes] = [0, 0];
+  let length = 0;
+  let bytes = 0;
   for (const each of pending) {
     bytes += each.bytes;
     if (length === BATCH_MESSAGES_MAX || (length > 0 && bytes > ACKS_BYTES_MAX)) break;

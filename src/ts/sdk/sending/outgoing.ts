@@ -148,7 +148,8 @@ export function checkKind(kind: unknown): void {
 /** Puts a kind before a `dedupId`. Throws `invalid_argument` if the two are too long together. */
 export function toDedupIdOfKind(kind: string, dedupId: string): string {
   const scoped = dedupIdOfKind(kind, dedupId);
-  const [own_bytes, excess] = [Buffer.byteLength(dedupId), Buffer.byteLength(scoped) - KEY_BYTES_MAX];
+  const own_bytes = Buffer.byteLength(dedupId);
+  const excess = Buffer.byteLength(scoped) - KEY_BYTES_MAX;
   if (excess <= 0) return scoped;
   const bytes_max = Math.max(0, own_bytes - excess);
   throw argumentError(

@@ -78,7 +78,8 @@ async function sendRest(
   else if (!hasError(sends, ({ code }) => SHARED_CODES.has(code))) return;
   // Halving finds the messages at fault, so that the other callers do not fail with them.
   const middle = sends.length >> 1;
-  const [head, tail] = [sends.slice(0, middle), sends.slice(middle)];
+  const head = sends.slice(0, middle);
+  const tail = sends.slice(middle);
   if (hasError(head)) await sendRequest(target, head, first);
   const head_error = head.find(({ error }) => error?.retryable || error?.outcomeUnknown)?.error;
   if (head_error !== undefined) for (const send of tail) fail(send, withOutcome(head_error, false), false);

@@ -38,7 +38,8 @@ export class BranchGuard {
 
   /** Notes that the handler gets a recorded failure, and has not made the call that followed it. */
   expect(failed: string, error: Error, number: number, { step: next, after = failed }: NextCall): void {
-    const [journal, { reported, unaccepted }] = [this.#journal, marksOf(failed)];
+    const journal = this.#journal;
+    const { reported, unaccepted } = marksOf(failed);
     // The call may have been the reaction to another failure, whose record a crash has prevented.
     const kind = journal.get(after)?.kind;
     if (kind !== 'failure' && kind !== 'invoke') return;

@@ -30,7 +30,8 @@ export function restoreFields(error: Error, text: string | undefined): void {
   if (typeof text !== 'string') return;
   for (const [name, json] of Object.entries(Object(JSON.parse(text)))) {
     if (RESERVED.includes(name) || (name === 'cause' && error.cause !== undefined)) continue;
-    const [value, enumerable] = [decodeField(json), name !== 'cause'];
+    const value = decodeField(json);
+    const enumerable = name !== 'cause';
     Object.defineProperty(error, name, { value, enumerable, writable: true, configurable: true });
   }
 }

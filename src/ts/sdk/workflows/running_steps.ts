@@ -68,7 +68,8 @@ export class RunningSteps {
 
   /** Returns the steps to report, by queue. Of the concurrent steps of a message, only the oldest counts. */
   #takeDue(): Map<string, Omit<RunningStep, 'queue'>[]> {
-    const [due, receipts] = [new Map<string, Omit<RunningStep, 'queue'>[]>(), new Set<string>()];
+    const due = new Map<string, Omit<RunningStep, 'queue'>[]>();
+    const receipts = new Set<string>();
     for (const [step, interval] of this.#steps) {
       const { queue, receipt, name } = step;
       if (receipts.has(receipt)) continue;

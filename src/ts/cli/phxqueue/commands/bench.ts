@@ -124,7 +124,8 @@ async function measure(
   interruption: AbortSignal,
   report: (text: string) => void,
 ): Promise<Result> {
-  const [stored, delivered] = [new Histogram(), new Histogram()];
+  const stored = new Histogram();
+  const delivered = new Histogram();
   const failure = new AbortController();
   const onError = (error: unknown): void => failure.abort(error);
   /** By the number of the message. */
@@ -135,7 +136,8 @@ async function measure(
   const keepSending = async (): Promise<void> => {
     while (is_running) {
       sent += 1;
-      const [number, began_ms] = [sent, performance.now()];
+      const number = sent;
+      const began_ms = performance.now();
       const arrival = new Promise<number>((resolve) => arrivals.set(number, resolve));
       await queue.send(String(number).padEnd(size, '.'), keys === 0 ? {} : { key: String(number % keys) });
       const stored_ms = performance.now();

@@ -43,7 +43,8 @@ export function encodeReply(exchange: Pick<Exchange, 'countReply'>, result: unkn
   exchange.countReply(weight);
   const encoding = last_large_reply.then(async () => {
     const parts: Buffer[] = [];
-    let [text, bytes] = ['', 0];
+    let text = '';
+    let bytes = 0;
     const flush = (): void => {
       const part = Buffer.from(text);
       parts.push(part);

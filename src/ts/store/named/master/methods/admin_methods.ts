@@ -140,7 +140,8 @@ export function adminMethods(
       const { view } = context.options;
       const paxos_group = context.paxosGroupOf(target);
       if (target.queue_uid !== 0) {
-        const [partition, now] = [context.partition(target), context.now(paxos_group)];
+        const partition = context.partition(target);
+        const now = context.now(paxos_group);
         const { groups, ...totals } = partitionStats(partition, now.wall_ms);
         const completed = groups.map((stats) => ({
           workers: context.workers.count({ ...target, group_id: stats.group_id }),

@@ -43,7 +43,8 @@ export class Totals {
         if (each.queue.queue_uid > after_queue_uid) rest.push(each);
     }
     rest.sort((one, other) => one.queue.queue_uid - other.queue.queue_uid);
-    let [count, last_queue_uid] = [0, 0];
+    let count = 0;
+    let last_queue_uid = 0;
     for (const partition of rest) {
       const { queue_uid } = partition.queue;
       if (last_queue_uid !== 0 && queue_uid !== last_queue_uid) break;
