@@ -335,7 +335,7 @@ export const MUTANTS: readonly PlantedMutant[] = [
   },
   {
     name: "a master takes a subscription's limit as further credit",
-    violation: /limit exceeded:/,
+    violation: /limit exceeded:|a delivery stays within the credit/,
     changes: [
       {
         file: 'store/named/master/subscriptions/subscription.js',
