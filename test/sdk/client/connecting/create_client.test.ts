@@ -24,7 +24,8 @@ test.serial('untilIdle may be the first call', (t) => t.notThrowsAsync(untilIdle
 
 test('a client and its queues start no connection and no timer', (t) => {
   const started: string[] = [];
-  const hook = createHook({ init: (_, type) => started.push(type) }).enable();
+  // `randomUUID` refills its cache of random bytes at every 128th call of the process. That request is synchronous.
+  const hook = createHook({ init: (_, type) => type === 'RANDOMBYTESREQUEST' || started.push(type) }).enable();
   for (const urls of [url, undefined]) createClient(urls).queue('orders').group('default');
   hook.disable();
   t.deepEqual(started, []);
