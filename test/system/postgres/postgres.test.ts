@@ -14,6 +14,7 @@ import { repairCases } from './repair_cases.js';
 import { schemaCases } from './schema_cases.js';
 import { scopeCases } from './scope_cases.js';
 import { shopCases } from './shop_cases.js';
+import { sqlClaimCases } from './sql_claim_cases.js';
 import { statementCases } from './statement_cases.js';
 import { statementProperties } from './statement_properties.js';
 import { timeLimitCases } from './time_limit_cases.js';
@@ -26,6 +27,7 @@ for (const declare of [
   relayCases,
   inboxCases,
   claimCases,
+  sqlClaimCases,
   droppedWriteCases,
   statementCases,
   statementProperties,

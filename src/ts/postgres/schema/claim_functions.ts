@@ -1,4 +1,4 @@
-/** The SQL function `phxqueue.claim`, and the deletion of its old rows. docs/internals/outbox.md explains both. */
+/** The SQL functions of claims, and the deletion of their old rows. docs/internals/outbox.md explains both. */
 import { KEEP_MS_MAX } from '../database.js';
 import { BY_INDEX, CHUNK_ROWS_MAX } from './relay_functions.js';
 
@@ -6,7 +6,7 @@ import { BY_INDEX, CHUNK_ROWS_MAX } from './relay_functions.js';
 export const INBOX_KEEP_MS = 14 * 24 * 3_600_000;
 /** The time between two searches for old rows of the inbox. */
 export const CLEANUP_MS = 60_000;
-/** The error for a row that a handler of `inbox.once` has left unfinished, up to the row's `message_id`. */
+/** The error for a row that has committed before its work ended, up to the row's `message_id`. Clients look for this text. */
 export const PARTLY_COMMITTED: string =
   'an earlier handler of this message ran COMMIT itself, and has not finished: ' +
   'undo its writes, and delete the row of phxqueue.inbox whose message_id is';
@@ -14,11 +14,16 @@ export const PARTLY_COMMITTED: string =
 /** The most old rows that one claim deletes in the application's transaction. */
 const CLAIM_DELETES_MAX = 500;
 
-const INSERT_ROW = `insert into phxqueue.inbox as i (message_id, queue, group_name, expires_at)
-    values (row_id, claim.queue, claim.group_name, now() + keep_ms * interval '1 ms')`;
+const INSERT_ROW = `insert into phxqueue.inbox as i (message_id, queue, group_name, expires_at, ack)
+    values (row_id, claim.queue, claim.group_name, now() + keep_ms * interval '1 ms', new_ack)`;
 
-/** The SQL that creates the functions. */
-export const CLAIM_FUNCTIONS: string = `
+/** Returns the expression for a row's `message_id`, in a function with the arguments `step` and `name`. */
+function rowIdOf(inbox_id_part: string): string {
+  return `concat(${inbox_id_part}, '/' || step, chr(9) || nullif(name, ''))`;
+}
+
+/** The SQL that creates `phxqueue.clean_inbox`. */
+export const CLEANUP_FUNCTION: string = `
 -- Deletes some expired rows of the inbox and returns their number, unless a call within every_ms has left none.
 create function phxqueue.clean_inbox(rows_max integer default ${CHUNK_ROWS_MAX}, every_ms bigint default 0)
 returns integer language plpgsql ${BY_INDEX} as $$
@@ -41,9 +46,28 @@ begin
   return deleted;
 end $$;
 
+-- The function runs with the rights of the caller.
+grant execute on function phxqueue.clean_inbox to public;
+grant select, update on sequence phxqueue.inbox_cleaned_at to public;
+`;
+
+/**
+ * The SQL that creates the functions of a claim, and the trigger that marks a claim as unfinished.
+ *
+ * A claim's *marker* is a random text. Four settings, which end with their transaction, say how far each claim is:
+ *
+ *     phxqueue.marker     The marker for the rows that the next call of `claim` inserts
+ *     phxqueue.claims     The markers of all claims that the transaction still has
+ *     phxqueue.finished   The markers of the claims whose work has ended
+ *     phxqueue.marked     `on` if the trigger has marked a row
+ *
+ * The clients set and read these themselves, and call `finish_claim` just if something is unusual. Their usual statements
+ * thus also run on an older schema, and after the work has switched to a role that may not use the schema.
+ */
+export const CLAIM_FUNCTIONS: string = `
 -- Records a message in the current transaction, and returns false if it is recorded already. It finds rows only through
 -- ON CONFLICT and their places, because a search would make serializable callers fail each other.
-create function phxqueue.claim(queue text, group_name text, inbox_id text, name text default null,
+create or replace function phxqueue.claim(queue text, group_name text, inbox_id text, name text default null,
   keep_ms bigint default null, step text default null)
 returns boolean language plpgsql ${BY_INDEX} as $$
 #variable_conflict use_column
@@ -52,6 +76,8 @@ declare
   place tid;
   new_places tid[] := '{}';
   old_ack text;
+  marker text := nullif(current_setting('phxqueue.marker', true), '');
+  new_ack json := '{"marker":' || to_json(marker) || '}';
 begin
   keep_ms := coalesce(keep_ms, ${INBOX_KEEP_MS});
   if (queue <> '' and group_name <> '' and inbox_id ~ '^[^ ]+( [^ ]+){0,1}$') is not true then
@@ -60,7 +86,7 @@ begin
     raise invalid_parameter_value using message = 'phxqueue.claim: keep_ms must be from 1 to ${KEEP_MS_MAX}';
   end if;
   foreach row_id in array string_to_array(inbox_id, ' ') loop
-    row_id := concat(row_id, '/' || step, chr(9) || nullif(name, ''));
+    row_id := ${rowIdOf('row_id')};
     -- This waits for the transaction of another delivery of the same message.
     ${INSERT_ROW}
     on conflict do nothing returning ctid into place;
@@ -84,13 +110,62 @@ begin
     end if;
     -- A new row of a replayed child would hide from inbox.once the result in the older one.
     if new_places <> '{}' then delete from phxqueue.inbox where ctid = any(new_places); end if;
+    perform set_config('phxqueue.marker', '', true);
     return false;
   end loop;
+  perform set_config('phxqueue.marker', '', true);
   perform phxqueue.clean_inbox(${CLAIM_DELETES_MAX}, least(keep_ms, ${CLEANUP_MS}));
   return true;
 end $$;
 
+-- Marks a claim as unfinished if its transaction commits before its work has ended.
+create function phxqueue.mark_unfinished() returns trigger language plpgsql ${BY_INDEX} as $$
+declare
+  marker text := new.ack ->> 'marker';
+begin
+  if strpos(current_setting('phxqueue.finished', true), marker) > 0 then return null; end if;
+  update phxqueue.inbox set ack = json_build_object('unfinished', true, 'marker', marker)
+  where (message_id, queue, group_name) = (new.message_id, new.queue, new.group_name) and ack ->> 'marker' = marker;
+  -- SET CONSTRAINTS can fire the trigger before the commit. This tells the caller to remove the mark after the work.
+  perform set_config('phxqueue.marked', 'on', true);
+  return null;
+end $$;
+
+-- The condition leaves out the claims without a marker, and the rows that a dump brings back.
+create constraint trigger mark_unfinished after insert on phxqueue.inbox deferrable initially deferred for each row
+when (new.ack ->> 'marker' = current_setting('phxqueue.marker', true)) execute function phxqueue.mark_unfinished();
+
+-- Like claim, but the claim counts as unfinished until finish_claim is called with the same marker.
+create function phxqueue.begin_claim(queue text, group_name text, inbox_id text, marker text, name text default null,
+  keep_ms bigint default null, step text default null)
+returns boolean language plpgsql as $$
+begin
+  if (marker <> '') is not true then
+    raise invalid_parameter_value using message = 'phxqueue.begin_claim: pass a new random text as the marker';
+  end if;
+  perform set_config('phxqueue.marker', marker, true);
+  perform set_config('phxqueue.claims', concat(current_setting('phxqueue.claims', true), marker), true);
+  return phxqueue.claim(queue, group_name, inbox_id, name, keep_ms, step);
+end $$;
+
+-- Notes that the work of a claim has ended. Returns intact if the claim is still part of this transaction. Otherwise it
+-- returns what the work has done to the claim: committed or rolled_back.
+create function phxqueue.finish_claim(queue text, group_name text, inbox_id text, marker text, name text default null,
+  step text default null)
+returns text language plpgsql ${BY_INDEX} as $$
+declare
+  is_intact boolean := strpos(current_setting('phxqueue.claims', true), nullif(marker, '')) > 0;
+begin
+  if is_intact then
+    perform set_config('phxqueue.finished', concat(current_setting('phxqueue.finished', true), marker), true);
+    if current_setting('phxqueue.marked', true) is distinct from 'on' then return 'intact'; end if;
+  end if;
+  update phxqueue.inbox i set ack = json_build_object('marker', marker)
+  where i.message_id = any(array(select ${rowIdOf('part')} from unnest(string_to_array(inbox_id, ' ')) part))
+    and i.queue = finish_claim.queue and i.group_name = finish_claim.group_name and i.ack ->> 'marker' = marker;
+  return case when is_intact then 'intact' when found then 'committed' else 'rolled_back' end;
+end $$;
+
 -- The functions run with the rights of the caller.
-grant execute on function phxqueue.claim, phxqueue.clean_inbox to public;
-grant select, update on sequence phxqueue.inbox_cleaned_at to public;
+grant execute on function phxqueue.claim, phxqueue.begin_claim, phxqueue.finish_claim to public;
 `;

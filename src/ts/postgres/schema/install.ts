@@ -3,7 +3,7 @@
 import { codeOf } from '../connections.js';
 import { checkQueryable, type Queryable, runQuery, selectRows } from '../database.js';
 import { BATCH_FUNCTIONS, VERDICT_FUNCTION } from './batch_functions.js';
-import { CLAIM_FUNCTIONS } from './claim_functions.js';
+import { CLAIM_FUNCTIONS, CLEANUP_FUNCTION } from './claim_functions.js';
 import { CONTROL_FUNCTIONS, JSON_FUNCTIONS } from './control_functions.js';
 import { CLUSTER_COLUMNS, FOLLOW_UP_FUNCTIONS, FOLLOW_UP_TABLE } from './follow_up_functions.js';
 import { LEASE_FUNCTIONS, UNSTATED_VERSION } from './lease_functions.js';
@@ -108,7 +108,7 @@ begin
 create sequence phxqueue.inbox_cleaned_at;
 exception when duplicate_table then return;
 end;
-${CLAIM_FUNCTIONS}`;
+${CLEANUP_FUNCTION}`;
 
 const FUNCTIONS_OF_5 = [
   JSON_FUNCTIONS,
@@ -137,9 +137,9 @@ create table phxqueue.identity (
 );
 exception when duplicate_table then return;
 end;
-${lockTables('phxqueue.outbox, phxqueue.relay, phxqueue.sources, phxqueue.sent, phxqueue.failed')}
+${lockTables('phxqueue.outbox, phxqueue.relay, phxqueue.sources, phxqueue.sent, phxqueue.failed, phxqueue.inbox')}
 alter table phxqueue.relay add column version integer not null default ${UNSTATED_VERSION};
-${CONTROL_TABLES}${FUNCTIONS_OF_5}
+${CONTROL_TABLES}${FUNCTIONS_OF_5}${CLAIM_FUNCTIONS}
 grant execute on function ${NEW_FUNCTIONS_OF_5.join(', ')},
   phxqueue.queues_with_rows, phxqueue.fail_unreadable to public;
 ${RELAY_TABLES_OF_5.map((table) => copyGrants('sent', table)).join('')}`;

@@ -664,59 +664,8 @@ begin
   return deleted;
 end $$;
 
--- Records a message in the current transaction, and returns false if it is recorded already. It finds rows only through
--- ON CONFLICT and their places, because a search would make serializable callers fail each other.
-create function phxqueue.claim(queue text, group_name text, inbox_id text, name text default null,
-  keep_ms bigint default null, step text default null)
-returns boolean language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
-#variable_conflict use_column
-declare
-  row_id text;
-  place tid;
-  new_places tid[] := '{}';
-  old_ack text;
-begin
-  keep_ms := coalesce(keep_ms, 1209600000);
-  if (queue <> '' and group_name <> '' and inbox_id ~ '^[^ ]+( [^ ]+){0,1}$') is not true then
-    raise invalid_parameter_value using message = 'phxqueue.claim: pass the queue, the group and the inbox_id of a delivery';
-  elsif keep_ms not between 1 and 316224000000 then
-    raise invalid_parameter_value using message = 'phxqueue.claim: keep_ms must be from 1 to 316224000000';
-  end if;
-  foreach row_id in array string_to_array(inbox_id, ' ') loop
-    row_id := concat(row_id, '/' || step, chr(9) || nullif(name, ''));
-    -- This waits for the transaction of another delivery of the same message.
-    insert into phxqueue.inbox as i (message_id, queue, group_name, expires_at)
-    values (row_id, claim.queue, claim.group_name, now() + keep_ms * interval '1 ms')
-    on conflict do nothing returning ctid into place;
-    if found then
-      new_places := new_places || place;
-      continue;
-    end if;
-    -- An interrupted commit is visible before a synchronous standby has it. The commit of this write waits for both.
-    insert into phxqueue.inbox as i (message_id, queue, group_name, expires_at)
-    values (row_id, claim.queue, claim.group_name, now() + keep_ms * interval '1 ms')
-    on conflict (message_id, queue, group_name) do update set expires_at = i.expires_at
-    returning ctid, ack::text into place, old_ack;
-    if starts_with(old_ack, '{"unfinished"') then
-      raise object_not_in_prerequisite_state using message = format(
-        'phxqueue.claim: an earlier handler of this message ran COMMIT itself, and has not finished: undo its writes, and delete the row of phxqueue.inbox whose message_id is "%s"', row_id);
-    end if;
-    -- Without the table of follow-ups, inbox.once has left them in this row for the next ack.
-    if strpos(old_ack, '"sends":[') > 0 then
-      insert into phxqueue.outbox (queue, message)
-      select send ->> 'queue', (send - 'queue')::json from jsonb_array_elements(old_ack::jsonb -> 'sends') as s(send);
-      update phxqueue.inbox set ack = (old_ack::jsonb - 'sends' || '{"follow_ups":[]}')::json where ctid = place;
-    end if;
-    -- A new row of a replayed child would hide from inbox.once the result in the older one.
-    if new_places <> '{}' then delete from phxqueue.inbox where ctid = any(new_places); end if;
-    return false;
-  end loop;
-  perform phxqueue.clean_inbox(500, least(keep_ms, 60000));
-  return true;
-end $$;
-
--- The functions run with the rights of the caller.
-grant execute on function phxqueue.claim, phxqueue.clean_inbox to public;
+-- The function runs with the rights of the caller.
+grant execute on function phxqueue.clean_inbox to public;
 grant select, update on sequence phxqueue.inbox_cleaned_at to public;
 
 end if;
@@ -735,7 +684,7 @@ begin
   perform set_config('lock_timeout', '200', true);
   for try in 1..50 loop
     begin
-      lock table phxqueue.outbox, phxqueue.relay, phxqueue.sources, phxqueue.sent, phxqueue.failed;
+      lock table phxqueue.outbox, phxqueue.relay, phxqueue.sources, phxqueue.sent, phxqueue.failed, phxqueue.inbox;
       exit;
     exception when lock_not_available then
       if try = 50 then
@@ -1674,6 +1623,112 @@ create function phxqueue.queues_behind(moment timestamptz) returns setof text la
     where source = s.number and sequence > s.sent_through and created_at <= moment order by sequence limit 1) is not null
 $$;
 
+-- Records a message in the current transaction, and returns false if it is recorded already. It finds rows only through
+-- ON CONFLICT and their places, because a search would make serializable callers fail each other.
+create or replace function phxqueue.claim(queue text, group_name text, inbox_id text, name text default null,
+  keep_ms bigint default null, step text default null)
+returns boolean language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+#variable_conflict use_column
+declare
+  row_id text;
+  place tid;
+  new_places tid[] := '{}';
+  old_ack text;
+  marker text := nullif(current_setting('phxqueue.marker', true), '');
+  new_ack json := '{"marker":' || to_json(marker) || '}';
+begin
+  keep_ms := coalesce(keep_ms, 1209600000);
+  if (queue <> '' and group_name <> '' and inbox_id ~ '^[^ ]+( [^ ]+){0,1}$') is not true then
+    raise invalid_parameter_value using message = 'phxqueue.claim: pass the queue, the group and the inbox_id of a delivery';
+  elsif keep_ms not between 1 and 316224000000 then
+    raise invalid_parameter_value using message = 'phxqueue.claim: keep_ms must be from 1 to 316224000000';
+  end if;
+  foreach row_id in array string_to_array(inbox_id, ' ') loop
+    row_id := concat(row_id, '/' || step, chr(9) || nullif(name, ''));
+    -- This waits for the transaction of another delivery of the same message.
+    insert into phxqueue.inbox as i (message_id, queue, group_name, expires_at, ack)
+    values (row_id, claim.queue, claim.group_name, now() + keep_ms * interval '1 ms', new_ack)
+    on conflict do nothing returning ctid into place;
+    if found then
+      new_places := new_places || place;
+      continue;
+    end if;
+    -- An interrupted commit is visible before a synchronous standby has it. The commit of this write waits for both.
+    insert into phxqueue.inbox as i (message_id, queue, group_name, expires_at, ack)
+    values (row_id, claim.queue, claim.group_name, now() + keep_ms * interval '1 ms', new_ack)
+    on conflict (message_id, queue, group_name) do update set expires_at = i.expires_at
+    returning ctid, ack::text into place, old_ack;
+    if starts_with(old_ack, '{"unfinished"') then
+      raise object_not_in_prerequisite_state using message = format(
+        'phxqueue.claim: an earlier handler of this message ran COMMIT itself, and has not finished: undo its writes, and delete the row of phxqueue.inbox whose message_id is "%s"', row_id);
+    end if;
+    -- Without the table of follow-ups, inbox.once has left them in this row for the next ack.
+    if strpos(old_ack, '"sends":[') > 0 then
+      insert into phxqueue.outbox (queue, message)
+      select send ->> 'queue', (send - 'queue')::json from jsonb_array_elements(old_ack::jsonb -> 'sends') as s(send);
+      update phxqueue.inbox set ack = (old_ack::jsonb - 'sends' || '{"follow_ups":[]}')::json where ctid = place;
+    end if;
+    -- A new row of a replayed child would hide from inbox.once the result in the older one.
+    if new_places <> '{}' then delete from phxqueue.inbox where ctid = any(new_places); end if;
+    perform set_config('phxqueue.marker', '', true);
+    return false;
+  end loop;
+  perform set_config('phxqueue.marker', '', true);
+  perform phxqueue.clean_inbox(500, least(keep_ms, 60000));
+  return true;
+end $$;
+
+-- Marks a claim as unfinished if its transaction commits before its work has ended.
+create function phxqueue.mark_unfinished() returns trigger language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+declare
+  marker text := new.ack ->> 'marker';
+begin
+  if strpos(current_setting('phxqueue.finished', true), marker) > 0 then return null; end if;
+  update phxqueue.inbox set ack = json_build_object('unfinished', true, 'marker', marker)
+  where (message_id, queue, group_name) = (new.message_id, new.queue, new.group_name) and ack ->> 'marker' = marker;
+  -- SET CONSTRAINTS can fire the trigger before the commit. This tells the caller to remove the mark after the work.
+  perform set_config('phxqueue.marked', 'on', true);
+  return null;
+end $$;
+
+-- The condition leaves out the claims without a marker, and the rows that a dump brings back.
+create constraint trigger mark_unfinished after insert on phxqueue.inbox deferrable initially deferred for each row
+when (new.ack ->> 'marker' = current_setting('phxqueue.marker', true)) execute function phxqueue.mark_unfinished();
+
+-- Like claim, but the claim counts as unfinished until finish_claim is called with the same marker.
+create function phxqueue.begin_claim(queue text, group_name text, inbox_id text, marker text, name text default null,
+  keep_ms bigint default null, step text default null)
+returns boolean language plpgsql as $$
+begin
+  if (marker <> '') is not true then
+    raise invalid_parameter_value using message = 'phxqueue.begin_claim: pass a new random text as the marker';
+  end if;
+  perform set_config('phxqueue.marker', marker, true);
+  perform set_config('phxqueue.claims', concat(current_setting('phxqueue.claims', true), marker), true);
+  return phxqueue.claim(queue, group_name, inbox_id, name, keep_ms, step);
+end $$;
+
+-- Notes that the work of a claim has ended. Returns intact if the claim is still part of this transaction. Otherwise it
+-- returns what the work has done to the claim: committed or rolled_back.
+create function phxqueue.finish_claim(queue text, group_name text, inbox_id text, marker text, name text default null,
+  step text default null)
+returns text language plpgsql set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
+declare
+  is_intact boolean := strpos(current_setting('phxqueue.claims', true), nullif(marker, '')) > 0;
+begin
+  if is_intact then
+    perform set_config('phxqueue.finished', concat(current_setting('phxqueue.finished', true), marker), true);
+    if current_setting('phxqueue.marked', true) is distinct from 'on' then return 'intact'; end if;
+  end if;
+  update phxqueue.inbox i set ack = json_build_object('marker', marker)
+  where i.message_id = any(array(select concat(part, '/' || step, chr(9) || nullif(name, '')) from unnest(string_to_array(inbox_id, ' ')) part))
+    and i.queue = finish_claim.queue and i.group_name = finish_claim.group_name and i.ack ->> 'marker' = marker;
+  return case when is_intact then 'intact' when found then 'committed' else 'rolled_back' end;
+end $$;
+
+-- The functions run with the rights of the caller.
+grant execute on function phxqueue.claim, phxqueue.begin_claim, phxqueue.finish_claim to public;
+
 grant execute on function phxqueue.quote_escapes, phxqueue.decode_escapes, phxqueue.with_fields, phxqueue.names_of, phxqueue.target_of, phxqueue.add_control, phxqueue.abort, phxqueue.signal, phxqueue.hold_lease(uuid, integer), phxqueue.verdicts_of, phxqueue.abort_for, phxqueue.find_aborts, phxqueue.attach_aborts, phxqueue.has_aborted_send, phxqueue.choose_with_controls, phxqueue.choose_without_controls, phxqueue.choose_rows, phxqueue.number_rows, phxqueue.sends_of, phxqueue.message_ids_of, phxqueue.controls_of, phxqueue.next_rows, phxqueue.record_results, phxqueue.set_source_aside, phxqueue.return_to_source, phxqueue.take_source_back, phxqueue.retry_deleted, phxqueue.match_sources, phxqueue.delete_verdicts, phxqueue.identify, phxqueue.queues_behind,
   phxqueue.queues_with_rows, phxqueue.fail_unreadable to public;
 
@@ -1721,13 +1776,13 @@ declare
 begin
   for object in
     select 'table ' || oid::regclass from pg_class
-    where relnamespace = schema_id and relkind in ('r', 'v', 'S') and relowner <> owner_id and relname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,epoch,confirm,delete_sent,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,inbox_cleaned_at,clean_inbox,claim,identity,verdicts,aborts,aborted_sends,quote_escapes,decode_escapes,with_fields,names_of,target_of,older_relay,add_control,abort,signal,hold_lease,queues_with_rows,waiting_queues,fail_row,fail_queue,fail_unreadable,delete_sources,retry,verdicts_of,abort_for,find_aborts,attach_aborts,has_aborted_send,choose_with_controls,choose_without_controls,choose_rows,number_rows,sends_of,message_ids_of,controls_of,next_rows,next_batch,record_results,rewind,set_source_aside,return_to_source,take_source_back,retry_deleted,match_sources,delete_verdicts,identify,queues_behind,version}')
+    where relnamespace = schema_id and relkind in ('r', 'v', 'S') and relowner <> owner_id and relname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,epoch,confirm,delete_sent,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,inbox_cleaned_at,clean_inbox,identity,verdicts,aborts,aborted_sends,quote_escapes,decode_escapes,with_fields,names_of,target_of,older_relay,add_control,abort,signal,hold_lease,queues_with_rows,waiting_queues,fail_row,fail_queue,fail_unreadable,delete_sources,retry,verdicts_of,abort_for,find_aborts,attach_aborts,has_aborted_send,choose_with_controls,choose_without_controls,choose_rows,number_rows,sends_of,message_ids_of,controls_of,next_rows,next_batch,record_results,rewind,set_source_aside,return_to_source,take_source_back,retry_deleted,match_sources,delete_verdicts,identify,queues_behind,claim,mark_unfinished,begin_claim,finish_claim,version}')
     union all
     select 'function ' || oid::regprocedure from pg_proc
-    where pronamespace = schema_id and proowner <> owner_id and proname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,epoch,confirm,delete_sent,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,inbox_cleaned_at,clean_inbox,claim,identity,verdicts,aborts,aborted_sends,quote_escapes,decode_escapes,with_fields,names_of,target_of,older_relay,add_control,abort,signal,hold_lease,queues_with_rows,waiting_queues,fail_row,fail_queue,fail_unreadable,delete_sources,retry,verdicts_of,abort_for,find_aborts,attach_aborts,has_aborted_send,choose_with_controls,choose_without_controls,choose_rows,number_rows,sends_of,message_ids_of,controls_of,next_rows,next_batch,record_results,rewind,set_source_aside,return_to_source,take_source_back,retry_deleted,match_sources,delete_verdicts,identify,queues_behind,version}')
+    where pronamespace = schema_id and proowner <> owner_id and proname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,epoch,confirm,delete_sent,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,inbox_cleaned_at,clean_inbox,identity,verdicts,aborts,aborted_sends,quote_escapes,decode_escapes,with_fields,names_of,target_of,older_relay,add_control,abort,signal,hold_lease,queues_with_rows,waiting_queues,fail_row,fail_queue,fail_unreadable,delete_sources,retry,verdicts_of,abort_for,find_aborts,attach_aborts,has_aborted_send,choose_with_controls,choose_without_controls,choose_rows,number_rows,sends_of,message_ids_of,controls_of,next_rows,next_batch,record_results,rewind,set_source_aside,return_to_source,take_source_back,retry_deleted,match_sources,delete_verdicts,identify,queues_behind,claim,mark_unfinished,begin_claim,finish_claim,version}')
     union all
     select 'domain ' || oid::regtype from pg_type
-    where typnamespace = schema_id and typtype = 'd' and typowner <> owner_id and typname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,epoch,confirm,delete_sent,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,inbox_cleaned_at,clean_inbox,claim,identity,verdicts,aborts,aborted_sends,quote_escapes,decode_escapes,with_fields,names_of,target_of,older_relay,add_control,abort,signal,hold_lease,queues_with_rows,waiting_queues,fail_row,fail_queue,fail_unreadable,delete_sources,retry,verdicts_of,abort_for,find_aborts,attach_aborts,has_aborted_send,choose_with_controls,choose_without_controls,choose_rows,number_rows,sends_of,message_ids_of,controls_of,next_rows,next_batch,record_results,rewind,set_source_aside,return_to_source,take_source_back,retry_deleted,match_sources,delete_verdicts,identify,queues_behind,version}')
+    where typnamespace = schema_id and typtype = 'd' and typowner <> owner_id and typname = any('{outbox,sources,sent,failed,relay,inbox,wake_relay,insert_message,send,status,epoch,confirm,delete_sent,follow_ups,message_ids,dedup_mode,insert_job,clusters,next_follow_ups,is_utf8,inbox_cleaned_at,clean_inbox,identity,verdicts,aborts,aborted_sends,quote_escapes,decode_escapes,with_fields,names_of,target_of,older_relay,add_control,abort,signal,hold_lease,queues_with_rows,waiting_queues,fail_row,fail_queue,fail_unreadable,delete_sources,retry,verdicts_of,abort_for,find_aborts,attach_aborts,has_aborted_send,choose_with_controls,choose_without_controls,choose_rows,number_rows,sends_of,message_ids_of,controls_of,next_rows,next_batch,record_results,rewind,set_source_aside,return_to_source,take_source_back,retry_deleted,match_sources,delete_verdicts,identify,queues_behind,claim,mark_unfinished,begin_claim,finish_claim,version}')
   loop
     exit when not pg_has_role(owner_id, 'usage');
     execute format('alter %s owner to %s', object, owner_id::regrole);
