@@ -14,7 +14,7 @@ from ._errors import PhxQueueError, argument_error
 from ._io import backoff, now
 from ._json import Json, to_json
 from ._limits import check_name
-from ._options import read_choice, read_settings, to_seconds
+from ._options import read_choice, read_flag, read_settings, to_seconds
 from ._queue import AsyncQueue, BaseQueue, Queue, finished
 from ._session import Session
 from ._transport.transport import Settings, headers_for, parse_urls
@@ -37,6 +37,9 @@ class ConnectOptions(TypedDict, total=False):
     """How long a call keeps retrying. The default is 30 s, and None means no limit."""
     failover_ms: float | None
     """How long a server may stay silent before the client tries the next URL. The default is 5 s."""
+    strict: bool
+    """Whether a probable mistake of the program raises `invalid_argument` instead of logging a warning. A strict client
+    also gives new queues `stable_keys`. The default is False."""
 
 
 def connect(urls: str | Sequence[str], **options: Unpack[ConnectOptions]) -> Client:
@@ -66,6 +69,7 @@ class BaseClient:
         tls: ssl.SSLContext | None = None,
         timeout_ms: float | None = 30_000,
         failover_ms: float | None = 5_000,
+        strict: bool = False,
     ) -> None:
         parsed = parse_urls(urls)
         if tls is None:
@@ -75,7 +79,8 @@ class BaseClient:
         elif not isinstance(tls, ssl.SSLContext):
             raise argument_error(f"tls must be an ssl.SSLContext, not {tls!r}")
         timeout_s, failover_s = to_seconds("timeout_ms", timeout_ms), to_seconds("failover_ms", failover_ms)
-        self._settings = Settings(parsed, headers_for(api_key), tls, timeout_s, failover_s)
+        self._is_strict = read_flag("strict", strict)
+        self._settings = Settings(parsed, headers_for(api_key), tls, timeout_s, failover_s, self._is_strict)
         self._sessions = [Session(self._settings)]
         # Clients that share this object count as one when a message sends to a queue.
         self._identity = object()

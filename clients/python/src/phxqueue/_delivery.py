@@ -19,6 +19,7 @@ class SessionOwner(Protocol):
     """A client, in either form."""
 
     _identity: object
+    _is_strict: bool
 
     @property
     def _session(self) -> Session: ...

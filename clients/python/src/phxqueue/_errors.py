@@ -130,8 +130,19 @@ def from_problem(problem: dict[str, Any]) -> PhxQueueError:
 
 @functools.lru_cache(maxsize=256)
 def warn_once(line: str) -> None:
-    """Logs a probable mistake of the application, unless this process has logged the same line before."""
+    """Logs a warning, unless this process has logged the same line before."""
     logger.warning(line)
+
+
+def refuse_or_warn(is_strict: bool, refusal: str, *, warning: str | None = None, once: bool = True) -> None:
+    """Reports a probable mistake of the program. A strict client raises `invalid_argument`, and any other logs it.
+
+    `refusal` names the mistake and what to write instead. `warning` replaces it in the log, for example to say what
+    happens instead.
+    """
+    if is_strict:
+        raise argument_error(refusal)
+    (warn_once if once else logger.warning)(warning or refusal)
 
 
 def warn_of_claims(claims: set[str], owner: str) -> None:

@@ -101,6 +101,7 @@ class Session:
     def __init__(self, settings: Settings) -> None:
         self.io = io_thread()
         self.name = new_worker_name()
+        self.is_strict = settings.is_strict
         self.transport = Transport(settings, self.io.loop)
         self.settler = Settler(self.transport, self.start)
         self.changes = Changes()

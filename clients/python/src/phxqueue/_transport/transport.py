@@ -40,6 +40,7 @@ class Settings:
     tls: ssl.SSLContext
     timeout_s: float
     failover_s: float
+    is_strict: bool = False
 
 
 def parse_urls(urls: str | Sequence[str]) -> list[Url]:
@@ -229,6 +230,7 @@ class Transport:
 
     def __init__(self, settings: Settings, loop: asyncio.AbstractEventLoop) -> None:
         self.timeout_s = settings.timeout_s
+        self.is_strict = settings.is_strict
         self.fails_fast = False
         self.slots = RequestSlots()
         # When this client has last aborted, cancelled or purged messages.

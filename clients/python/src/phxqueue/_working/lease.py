@@ -176,6 +176,11 @@ class Lease:
             return self.choice[0]
 
     @property
+    def is_strict(self) -> bool:
+        """Whether the client that holds the message refuses probable mistakes."""
+        return self._settler.is_strict
+
+    @property
     def action(self) -> str | None:
         """The action that has been chosen."""
         return self.choice[0] if self.choice else None

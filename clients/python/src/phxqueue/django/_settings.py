@@ -39,6 +39,7 @@ class Settings:
     tls: ssl.SSLContext | None
     timeout_ms: float
     failover_ms: float
+    strict: bool
     handlers: list[str]
     # A queue comes after the one that takes its dead letters.
     queues: dict[str, Json]
@@ -137,6 +138,7 @@ _READERS: dict[str, Reader] = {
     "CLIENT_KEY_FILE": _read_certificate_path,
     "TIMEOUT_MS": _read_limit(30_000),
     "FAILOVER_MS": _read_limit(5_000),
+    "STRICT": read_flag,
     "HANDLERS": _read_handlers,
     "QUEUES": _read_queues,
     "DATABASE": _read_database,
@@ -176,7 +178,7 @@ def _get(kind: type) -> Any:
         return _clients[kind]
     settings = get_settings()
     limits: ConnectOptions = {"timeout_ms": settings.timeout_ms, "failover_ms": settings.failover_ms}
-    client = kind(settings.url, api_key=settings.api_key, tls=settings.tls, **limits)
+    client = kind(settings.url, api_key=settings.api_key, tls=settings.tls, strict=settings.strict, **limits)
     # A pool receives with the blocking client, and an async handler may pass it a queue of the other one.
     client._identity = settings
     return _clients.setdefault(kind, client)
