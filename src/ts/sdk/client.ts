@@ -2,12 +2,14 @@
 
 import { foreignClass, shareClass } from '../common/copies.js';
 import type { Logger } from '../common/diagnostics/logger.js';
+import { asBoolean, asRecord } from '../common/options/option_values.js';
 import { type CreateQueueOptions, createQueue, type FilteredQueueOptions } from './api/create_queue.js';
 import { Queue } from './api/queue.js';
 import type { QueueInfo } from './api/settings.js';
 import type { WorkerFactory } from './api/worker_factory.js';
 import { PhxQueueError } from './base/errors.js';
 import { readLogger } from './base/logger.js';
+import { LENIENT, type Strictness } from './base/mistakes.js';
 import { ignoreOption, OptionReader, optionsObject, readTimeoutOrDefault } from './base/options.js';
 import type { BodyOptions } from './formats/body.js';
 import { toCamelCase } from './formats/wire.js';
@@ -48,6 +50,12 @@ export interface ConnectOptions {
    * @default 'auto'
    */
   readonly transport?: 'auto' | 'stream' | 'http' | undefined;
+  /**
+   * Refuses probable mistakes with `invalid_argument` instead of warning of them, such as an unknown option or a value
+   * that would arrive changed. The queues that the client creates get `stableKeys`. Other clients are not affected.
+   * @default false
+   */
+  readonly strict?: boolean | undefined;
 }
 
 const OPTION_KINDS = {
@@ -57,6 +65,7 @@ const OPTION_KINDS = {
   timeoutMs: 'number',
   failoverMs: 'number',
   transport: TRANSPORTS,
+  strict: 'boolean',
 } as const;
 const CONNECT_OPTIONS = new OptionReader<ConnectOptions>('connect', OPTION_KINDS);
 const CREATE_OPTIONS = new OptionReader<ConnectOptions>('createClient', OPTION_KINDS);
@@ -81,7 +90,7 @@ export async function connect(
   urls: string | URL | readonly (string | URL)[],
   options: ConnectOptions = {},
 ): Promise<Client> {
-  const settings = toSettings(CONNECT_OPTIONS.read(options));
+  const settings = toSettings(CONNECT_OPTIONS, options);
   const transport = new Transport(urls, settings);
   try {
     const path = '/v1/queues?limit=1&counts=false';
@@ -91,7 +100,7 @@ export async function connect(
     transport.close();
     throw error;
   }
-  return new Client(new Session(transport, settings.logger));
+  return new Client(new Session(transport, settings.logger, settings.is_strict));
 }
 
 /**
@@ -106,28 +115,41 @@ export function createClient(
   urls: string | URL | readonly (string | URL)[] | undefined,
   options: ConnectOptions = {},
 ): Client {
-  const settings = toSettings(CREATE_OPTIONS.read(options));
+  const settings = toSettings(CREATE_OPTIONS, options);
   const given = [urls ?? []].flat();
   const is_missing = given.join('').trim() === '';
   const transport = is_missing ? new MissingUrlTransport(settings) : new Transport(given, settings);
-  return new Client(new Session(transport, settings.logger));
+  return new Client(new Session(transport, settings.logger, settings.is_strict));
 }
 
-function toSettings(options: ConnectOptions): TransportOptions & { readonly logger: Logger } {
+function toSettings(
+  reader: OptionReader<ConnectOptions>,
+  given: ConnectOptions,
+): TransportOptions & Strictness & { readonly logger: Logger } {
+  const client = strictnessOf(given);
+  const options = reader.read(given, client);
   return {
+    is_strict: client.is_strict,
     apiKey: options.apiKey,
     tls: options.tls,
-    logger: readLogger(options.logger),
-    transport: transportOf(options),
-    timeoutMs: readTimeoutOrDefault('timeoutMs', options.timeoutMs, TIMEOUT_MS),
-    failoverMs: readTimeoutOrDefault('failoverMs', options.failoverMs, FAILOVER_MS),
+    logger: readLogger(options.logger, client),
+    transport: transportOf(options, client),
+    timeoutMs: readTimeoutOrDefault('timeoutMs', options.timeoutMs, TIMEOUT_MS, client),
+    failoverMs: readTimeoutOrDefault('failoverMs', options.failoverMs, FAILOVER_MS, client),
   };
 }
 
+/** This option is read first, because it decides what happens to a mistake in the others. */
+function strictnessOf(options: ConnectOptions): Strictness {
+  const strict = asBoolean(Reflect.get(Object(asRecord(options)), 'strict')) ?? false;
+  if (typeof strict !== 'boolean') ignoreOption('strict', strict, 'true or false', LENIENT);
+  return { is_strict: strict === true };
+}
+
 /** Release 0.2.0 ignored this option, so a program may pass the `transport` of its logger. */
-function transportOf({ transport = 'auto' }: ConnectOptions): TransportName {
+function transportOf({ transport = 'auto' }: ConnectOptions, client: Strictness): TransportName {
   if (TRANSPORTS.includes(transport)) return transport;
-  return ignoreOption('transport', transport, `one of ${TRANSPORTS.join(', ')}`) ?? 'auto';
+  return ignoreOption('transport', transport, `one of ${TRANSPORTS.join(', ')}`, client) ?? 'auto';
 }
 
 /** The connection to a server or cluster. One client serves a whole process, and an idle one does not keep it alive. */
@@ -163,7 +185,7 @@ export class Client {
     name: string,
     options: BodyOptions<Input, Body> = {},
   ): Queue<Input, Body, Result> {
-    return new Queue(this.#session, WORKERS, name, QUEUE_OPTIONS.read(options));
+    return new Queue(this.#session, WORKERS, name, QUEUE_OPTIONS.read(options, this.#session));
   }
 
   /** Lists the queues that the API key has a right on, sorted by name. */

@@ -1,4 +1,4 @@
-/** Checks of the option objects that applications pass to the clients. Mistakes cause warnings, not errors. */
+/** Checks of the option objects that applications pass to the clients. Mistakes cause warnings by default. */
 import { describeValue } from '../text/describe.js';
 import { limitMs } from '../time/timers.js';
 import { nearestName } from './nearest.js';
@@ -35,7 +35,7 @@ export class NameCheck {
   readonly #warn: Warn;
   readonly #reported = new Set<string>();
   /**
-   * The property name that was last checked at each position. Callers usually pass objects with the same properties in
+   * The known name that was last checked at each position. Callers usually pass objects with the same properties in
    * the same order, so one comparison replaces the look-up in `#known`.
    */
   readonly #recent: string[] = [];
@@ -47,14 +47,15 @@ export class NameCheck {
     this.#warn = warn;
   }
 
-  /** Checks the enumerable properties of `given`. */
-  check(given: object): void {
+  /** Checks the enumerable properties of `given`. With `refuse`, that function gets each unknown name in every call. */
+  check(given: object, refuse?: (problem: string) => void): void {
     const recent = this.#recent;
     let position = 0;
     for (const name in given) {
       if (recent[position] !== name) {
-        recent[position] = name;
-        if (!this.#known.has(name)) this.#report(name);
+        if (this.#known.has(name)) recent[position] = name;
+        else if (refuse === undefined) this.#report(name);
+        else refuse(`unknown ${this.#kind} ${JSON.stringify(name)}${this.#hint(name) ?? this.#choices()}`);
       }
       position += 1;
     }
@@ -63,10 +64,17 @@ export class NameCheck {
   #report(name: string): void {
     if (this.#reported.has(name) || this.#reported.size >= REPORTED_NAMES_MAX) return;
     this.#reported.add(name);
+    this.#warn(`unknown ${this.#kind} ${JSON.stringify(name)} is ignored${this.#hint(name) ?? ''}`);
+  }
+
+  #choices(): string {
+    return this.#known.size === 0 ? '; remove it' : `; remove it, or use one of ${[...this.#known].join(', ')}`;
+  }
+
+  #hint(name: string): string | undefined {
     // A missing unit ("delay" for "delay_ms") is too many edits for `nearestName`.
     const nearest = [...this.#known].find((known) => known.startsWith(`${name}_`)) ?? nearestName(name, this.#known);
-    const hint = nearest === undefined ? '' : `; did you mean "${nearest}"?`;
-    this.#warn(`unknown ${this.#kind} ${JSON.stringify(name)} is ignored${hint}`);
+    return nearest === undefined ? undefined : `; did you mean "${nearest}"?`;
   }
 }
 

@@ -179,7 +179,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
    * `sendOnAck` have no room.
    */
   ack(options?: AckOptions): Promise<void> {
-    const problem = this.#lease.may_ack ? this.#lease.handler.claims?.findProblem() : undefined;
+    const problem = this.#lease.may_ack ? this.#lease.handler.findProblem() : undefined;
     if (problem !== undefined) return this.#watch(Promise.reject(problem.error));
     const result = options === undefined ? undefined : ACK_OPTIONS.read(options).result;
     const fields = result === undefined ? undefined : resultFields(result, (error) => this.#reportOmission(error));

@@ -67,6 +67,11 @@ export function isNonRetryable(error: unknown): boolean {
   return error instanceof NonRetryableError || (error instanceof Error && error.name === 'NonRetryableError');
 }
 
+/** Whether a claim has found that an earlier one committed before its work had ended. Only an operator can repair that. */
+export function isPartlyCommitted(error: unknown): boolean {
+  return error instanceof PhxQueueError && error.code === 'partly_committed';
+}
+
 /** An RFC 9457 problem document of the HTTP API. */
 export interface Problem {
   readonly code: string;
@@ -84,10 +89,10 @@ export interface Problem {
  */
 const FULL_CODES: ReadonlySet<string> = new Set(['queue_full', 'dedup_table_full', 'store_full']);
 
-/** The kinds of mistakes that `warnOnce` has reported. */
+/** The kinds of problems that `warnOnce` has reported. */
 const WARNED = new Set<string>();
 
-/** Warns of a probable mistake in the application, unless this process has warned of the same kind before. */
+/** Emits a warning, unless this process has warned of the same kind before. Mistakes go through `reportMistake`. */
 export function warnOnce(kind: string, line: string): void {
   if (!WARNED.has(kind)) emitWarning(line);
   WARNED.add(kind);
@@ -143,9 +148,8 @@ export function argumentError(message: string, cause?: unknown): PhxQueueError {
 
 /** Refuses unknown options. After a mere warning, a misspelt `timezone` would mean UTC, and a `timeoutMs` no limit. */
 export function strictOptions<Given extends object>(owner: string, names: NamesOf<Given>, options: Given): Given {
-  // A `NameCheck` reports each name only once, so calls cannot share one.
-  new NameCheck(`${owner} option`, names, (warning) => {
-    throw argumentError(warning.replace(' is ignored', ''));
-  }).check(options);
+  new NameCheck(`${owner} option`, names).check(options, (problem) => {
+    throw argumentError(problem);
+  });
   return options;
 }

@@ -6,7 +6,8 @@
 import { NameCheck, timeoutOption } from '../../common/options/option_check.js';
 import { asBoolean, asChoice, asNumber, asRecord, isRecord } from '../../common/options/option_values.js';
 import { describeValue } from '../../common/text/describe.js';
-import { argumentError, strictOptions, warnOnce } from './errors.js';
+import { argumentError } from './errors.js';
+import { checkNames, LENIENT, reportMistake, STRICT, type Strictness } from './mistakes.js';
 
 /**
  * The type of an option, or the texts that it may be. A `value` is taken as it is. For an `exact` one, not even null
@@ -27,7 +28,8 @@ export type KindsOf<Options> = Readonly<Record<Options extends unknown ? keyof O
 
 /**
  * What happens to an unknown name. Calls that earlier releases let pass `warn`, because programs pass their own objects
- * as options. With `forward` the server gets the option, and refuses it unless its release knows it.
+ * as options; a strict client refuses it there too. With `forward` the server gets the option, and refuses it unless its
+ * release knows it.
  */
 type UnknownNames = 'warn' | 'refuse' | 'forward';
 
@@ -35,26 +37,24 @@ type UnknownNames = 'warn' | 'refuse' | 'forward';
 export class OptionReader<Options extends object> {
   readonly #call: string;
   readonly #kinds: readonly [string, OptionKind][];
-  readonly #names: Readonly<Record<string, true>>;
   readonly #unknown: UnknownNames;
   readonly #check: NameCheck;
 
   constructor(call: string, kinds: KindsOf<Options>, unknown: UnknownNames = 'warn') {
     this.#call = call;
     this.#kinds = Object.entries(kinds);
-    this.#names = Object.fromEntries(this.#kinds.map(([name]) => [name, true]));
     this.#unknown = unknown;
-    this.#check = new NameCheck(`${call} option`, this.#names);
+    this.#check = new NameCheck(`${call} option`, Object.fromEntries(this.#kinds.map(([name]) => [name, true])));
   }
 
   /** Returns a copy that has no absent options. It includes inherited ones, such as the getters of a class. */
-  read<Given extends Options>(options: Given | null | undefined): Given {
-    const given = optionsObject(this.#call, options, this.#unknown !== 'warn');
-    if (this.#unknown === 'warn') this.#check.check(given);
-    if (this.#unknown === 'refuse') strictOptions<object>(this.#call, this.#names, given);
+  read<Given extends Options>(options: Given | null | undefined, client: Strictness = LENIENT): Given {
+    const of_names = this.#unknown === 'warn' ? client : STRICT;
+    const given = optionsObject(this.#call, options, of_names.is_strict);
+    if (this.#unknown !== 'forward') checkNames(of_names, this.#check, given);
     const copy: Record<string, unknown> = this.#unknown === 'forward' ? { ...given } : {};
     for (const [name, kind] of this.#kinds) {
-      const value = readValue(name, kind, Reflect.get(given, name));
+      const value = readValue(name, kind, Reflect.get(given, name), client);
       // JSON would turn such a number into null, which the server reads as "absent".
       if (this.#unknown === 'forward') checkFinite(name, value);
       if (value !== undefined) copy[name] = value;
@@ -81,8 +81,7 @@ export function optionsObject<Given extends object>(
   if (typeof given === 'object' && !Array.isArray(given) && !isPromise(given) && !isSignal(given))
     return given as Given;
   const problem = `the options of ${call} must be an object, not ${describeValue(options)}`;
-  if (is_strict) throw argumentError(problem);
-  warnOnce(`options of ${call}`, `${problem}, so they are ignored`);
+  reportMistake({ is_strict }, `options of ${call}`, problem, `${problem}, so they are ignored`);
   return {};
 }
 
@@ -92,18 +91,24 @@ export function readSignal(signal: unknown): AbortSignal | undefined {
   throw argumentError(`signal must be an AbortSignal, not ${describeValue(signal)}`);
 }
 
-/** Reads a time limit, for which 0 and Infinity mean none. A wrong one gives `default_ms` and a warning. */
-export function readTimeoutOrDefault(name: string, given: unknown, default_ms: number): number {
+/** Reads a time limit, for which 0 and Infinity mean none. A lenient client takes `default_ms` for a wrong one. */
+export function readTimeoutOrDefault(name: string, given: unknown, default_ms: number, client = LENIENT): number {
   if (given === undefined || given === '') return default_ms;
-  if (typeof given === 'number' || typeof given === 'string') return timeoutOption(name, given, default_ms);
-  return ignoreOption(name, given, 'a number of milliseconds') ?? default_ms;
+  if (typeof given !== 'number' && typeof given !== 'string')
+    return ignoreOption(name, given, 'a number of milliseconds', client) ?? default_ms;
+  if (client.is_strict && !(Number(given) >= 0)) throw timeoutError(name, given);
+  return timeoutOption(name, given, default_ms);
 }
 
 /** Like `readTimeoutOrDefault`, but refuses a negative number or a unit. Options that release 0.4.0 had must not. */
-export function readTimeout(name: string, given: unknown, default_ms: number): number {
+export function readTimeout(name: string, given: unknown, default_ms: number, client = LENIENT): number {
   const is_wrong = typeof given === 'string' ? !(Number(given) >= 0) : typeof given === 'number' && given < 0;
-  if (!is_wrong) return readTimeoutOrDefault(name, given, default_ms);
-  throw argumentError(`${name} must be a number of milliseconds, or 0 for no limit, not ${describeValue(given)}`);
+  if (!is_wrong) return readTimeoutOrDefault(name, given, default_ms, client);
+  throw timeoutError(name, given);
+}
+
+function timeoutError(name: string, given: unknown): Error {
+  return argumentError(`${name} must be a number of milliseconds, or 0 for no limit, not ${describeValue(given)}`);
 }
 
 /** Throws `invalid_argument` for NaN and Infinity. */
@@ -113,12 +118,13 @@ export function checkFinite(name: string, value: unknown): void {
   }
 }
 
-/** Warns of a value of a wholly other type, which an older program may keep under the name of a later option. */
-export function ignoreOption(name: string, value: unknown, expected: string): undefined {
-  warnOnce(name, `${name} is ignored, because it must be ${expected}, not ${describeValue(value)}`);
+/** Reports a value of a wholly other type, which an older program may keep under the name of a later option. */
+export function ignoreOption(name: string, value: unknown, expected: string, client = LENIENT): undefined {
+  const rule = `must be ${expected}, not ${describeValue(value)}`;
+  reportMistake(client, name, `${name} ${rule}`, `${name} is ignored, because it ${rule}`);
 }
 
-function readValue(name: string, kind: OptionKind, value: unknown): unknown {
+function readValue(name: string, kind: OptionKind, value: unknown, client: Strictness): unknown {
   if (value === undefined || kind === 'exact') return value;
   if (value === null) return undefined;
   switch (kind) {
@@ -129,7 +135,7 @@ function readValue(name: string, kind: OptionKind, value: unknown): unknown {
     case 'record':
       return readRecord(name, value);
     case 'function':
-      return typeof value === 'function' ? value : ignoreOption(name, value, 'a function');
+      return typeof value === 'function' ? value : ignoreOption(name, value, 'a function', client);
     case 'signal':
       return readSignal(value);
     case 'value':

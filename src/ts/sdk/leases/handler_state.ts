@@ -1,4 +1,5 @@
 /** What a handler has done with one delivery. A lease carries this state, so that workers, steps and the inbox find it. */
+import type { PhxQueueError } from '../base/errors.js';
 import type { Claims } from './claims.js';
 import type { StepClock } from './step_clock.js';
 import type { WorkflowRun } from './workflow_run.js';
@@ -14,6 +15,12 @@ export class HandlerState {
   sends: AckSend[] | undefined;
   /** The last lines of `message.log`, which a nack adds to its reason. */
   log_tail: string | undefined;
+
+  /**
+   * An error that no retry can fix, such as `partly_committed`. It prevents the ack, and a worker makes the message a dead
+   * letter with it, even if the handler catches it or throws another one.
+   */
+  fatal_error: PhxQueueError | undefined;
 
   // The worker sets these.
 
@@ -41,4 +48,9 @@ export class HandlerState {
   has_claim = false;
   /** Set once `inbox.once` has ended outside a step. A later run would skip it, and might not get its value. */
   has_inbox_row = false;
+
+  /** Returns why the message must not be acknowledged, if there is a reason. */
+  findProblem(): { readonly error: unknown } | undefined {
+    return this.fatal_error === undefined ? this.claims?.findProblem() : { error: this.fatal_error };
+  }
 }

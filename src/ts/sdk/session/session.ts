@@ -50,6 +50,8 @@ export function newWorkerName(): string {
 /** Owns a client's connections, and closes its parts in an order that loses nothing. */
 export class Session {
   readonly logger: Logger;
+  /** Whether the client refuses the probable mistakes of its program, instead of warning of them. */
+  readonly is_strict: boolean;
   readonly isolation = new Isolation();
   readonly workers = new Set<SessionWorker>();
   readonly #transport: Transport;
@@ -72,9 +74,10 @@ export class Session {
   /** Fires when `close` has stopped waiting. */
   readonly #ended = new AbortController();
 
-  constructor(transport: Transport, logger: Logger) {
+  constructor(transport: Transport, logger: Logger, is_strict = false) {
     this.#transport = transport;
     this.logger = logger;
+    this.is_strict = is_strict;
   }
 
   /** The URL of the server that gets the next request. */

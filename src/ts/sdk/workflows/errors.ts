@@ -3,7 +3,13 @@
 import { shared, shareErrorClass } from '../../common/copies.js';
 import { describeError } from '../../common/text/describe.js';
 import { cutText, cutToLength } from '../../common/text/error_text.js';
-import { argumentError, NonRetryableError, ORIGINAL_CLASSES, PhxQueueError } from '../base/errors.js';
+import {
+  argumentError,
+  isPartlyCommitted,
+  NonRetryableError,
+  ORIGINAL_CLASSES,
+  PhxQueueError,
+} from '../base/errors.js';
 import { ERROR_BYTES_MAX } from '../base/limits.js';
 import { findClass, identifyClass, mayBeMinified } from './error_classes.js';
 import { encodeFields, restoreClass, restoreFields } from './error_fields.js';
@@ -161,7 +167,7 @@ export function checkingArguments<Value>(check: () => Value): Value {
 
 /** Whether every retry would repeat this error of the SDK. */
 export function isMistake(error: unknown): error is PhxQueueError {
-  return error instanceof PhxQueueError && mistakes.has(error);
+  return error instanceof PhxQueueError && (mistakes.has(error) || isPartlyCommitted(error));
 }
 
 /** Marks the error of a request to store children if the server has refused those children. Returns whether it has. */
