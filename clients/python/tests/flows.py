@@ -45,9 +45,9 @@ def flow(flow_url):
 class Flow:
     """One message, and the workers of its queue. Every handler is async, and in the blocking form never yields."""
 
-    def __init__(self, url, client):
+    def __init__(self, url, client, name="flows"):
         self.url, self.client = url, client
-        self.queue = client.create_queue("flows", lease_ms=10 * TIMEOUT_MS, keep_results=True, **NO_BACKOFF)
+        self.queue = client.create_queue(name, lease_ms=10 * TIMEOUT_MS, keep_results=True, **NO_BACKOFF)
         self.sent, self.errors, self.dead_letters = None, [], []
         self._closers = []
 
@@ -84,7 +84,8 @@ class Flow:
             self._closers.pop()(timeout_ms)
 
     def _start_async(self, handler, options):
-        client, loop = phxqueue.connect_async(self.url, **PATIENT), asyncio.new_event_loop()
+        client = phxqueue.connect_async(self.url, strict=self.client._is_strict, **PATIENT)
+        loop = asyncio.new_event_loop()
         thread = threading.Thread(target=loop.run_forever, daemon=True)
         thread.start()
 

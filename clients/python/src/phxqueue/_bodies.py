@@ -10,7 +10,8 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Generic, Literal, Protocol, TypedDict
 
 from . import _limits as limits
-from ._errors import PhxQueueError, argument_error
+from ._changed_values import encode_for
+from ._errors import PhxQueueError, argument_error, is_strict_refusal
 from ._json import Json, from_json
 from ._marks import MARKS_HEADER, Marked, apply_marks, read_header, to_header, to_marked_json
 from ._options import as_mapping, as_tenant, as_text, read_choice, read_integer, to_instant
@@ -83,6 +84,11 @@ def choose_kind_codec(of_queue: Codec[Any], codec: Codec[Any] | None, schema: An
 def without_defaults(codec: Codec[Any]) -> Codec[Any]:
     """Returns a codec whose schema adds no defaults, because the runs of a schedule must not share an id."""
     return Codec(codec.encode_as_given, codec.decode) if isinstance(codec, _SchemaCodec) else codec
+
+
+def for_sending(codec: Codec[Body], is_strict: bool) -> Codec[Body]:
+    """Returns the codec with which a client sends. That of a strict client refuses a body that would arrive changed."""
+    return Codec(functools.partial(encode_for, True, codec.encode), codec.decode) if is_strict else codec
 
 
 class RetryOptions(TypedDict, total=False):
@@ -311,6 +317,8 @@ def encode_body(codec: Codec[Body], body: Body) -> tuple[Json, bytes]:
     try:
         data = encode_bytes(codec, body)
     except Exception as cause:
+        if is_strict_refusal(cause):
+            raise
         remedy = ": open the queue with codec=phxqueue.BYTES" if isinstance(body, bytes | bytearray) else ""
         raise PhxQueueError("invalid_body", f"the body cannot be encoded: {cause}{remedy}") from cause
     _check_size("the body", len(data), limits.BODY_BYTES_MAX)

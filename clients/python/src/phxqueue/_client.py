@@ -10,10 +10,9 @@ from typing import TYPE_CHECKING, Any, Literal, TypedDict
 
 from ._bodies import JSON, Body, Codec, Schema, choose_codec
 from ._calls import Awaiting, Blocking, block_on, operation, takes_reply, wait_on
+from ._creation import create_queue
 from ._errors import PhxQueueError, argument_error
-from ._io import backoff, now
-from ._json import Json, to_json
-from ._limits import check_name
+from ._json import Json
 from ._options import read_choice, read_flag, read_settings, to_seconds
 from ._queue import AsyncQueue, BaseQueue, Queue, finished
 from ._session import Session
@@ -137,43 +136,8 @@ class BaseClient:
     def _create(self, queue: BaseQueue[Any], if_exists: str, settings: Json) -> Future[None]:
         if_exists = read_choice("if_exists", if_exists, ("fail", "keep", "update"), "fail")
         settings = read_settings(settings)
-        session, path, body = self._session, queue._path, to_json(settings)
-        transport = session.transport
-
-        async def update() -> None:
-            changes = {name: value for name, value in settings.items() if name not in ("groups", "stores")}
-            info = await transport.request("PATCH", path, to_json(changes))
-            existing = {group["name"] for group in info["groups"]}
-            for given in settings.get("groups", []):
-                group = given if isinstance(given, dict) else {"name": given}
-                # Creating a group that exists would remove the settings that it overrides.
-                if (name := check_name(group["name"])) in existing:
-                    continue
-                # A group in the result of `info` has all settings in effect, and overrides those that differ.
-                shared = (group.keys() & info.keys()) - {"name", "counts_error"}
-                overrides = {setting: group[setting] for setting in shared if group[setting] != info[setting]}
-                await transport.request("PUT", f"{path}/groups/{name}", to_json(overrides))
-
-        async def create() -> None:
-            until = now() + transport.timeout_s
-            for pause_s in backoff():
-                try:
-                    # The server creates or compares in one step, so no other process can come between the two.
-                    await transport.request("PUT", path, body)
-                    return
-                except PhxQueueError as error:
-                    if if_exists == "fail" or error.code != "queue_exists":
-                        raise
-                try:
-                    await (transport.request("GET", path) if if_exists == "keep" else update())
-                    return
-                except PhxQueueError as error:
-                    if error.code != "queue_not_found" or now() >= until:
-                        raise
-                # Another process is still creating the queue, or has deleted it meanwhile.
-                await transport.pause(pause_s)
-
-        return session.call(create)
+        session = self._session
+        return session.call(lambda: create_queue(session.transport, queue._path, if_exists, settings))
 
     @contextlib.contextmanager
     def _hurry_if_interrupted(self) -> Generator[None]:
@@ -210,7 +174,8 @@ class Client(BaseClient, Blocking):
 
         If a given setting differs from the existing queue's, `if_exists` decides: `fail` raises `queue_exists`, `keep`
         uses the queue as it is, and `update` changes the settings and adds the missing groups. The settings may be the
-        result of `Queue.info`.
+        result of `Queue.info`. With `keep`, a difference logs a warning, or raises `invalid_argument` if the client is
+        strict. A strict client gives a new queue `stable_keys`, unless that setting is given or the cluster lacks it.
         """
         queue = self.queue(name, codec=codec, schema=schema)
         block_on(self._create(queue, if_exists, settings))

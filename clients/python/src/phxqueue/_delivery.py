@@ -7,7 +7,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass, field
 from typing import Any, Generic, Protocol
 
-from ._bodies import JSON, Body, Codec
+from ._bodies import JSON, Body, Codec, for_sending
 from ._errors import argument_error
 from ._limits import check_name
 from ._session import Session
@@ -37,6 +37,7 @@ class QueueRef(Generic[Body]):
         self._queue_name = check_name(name)
         self._client = client
         self._codec = codec
+        self._sending_codec = for_sending(codec, client._is_strict)
         self._kind = kind
         self._path = f"/v1/queues/{self._queue_name}"
 
@@ -51,8 +52,10 @@ class BatchTarget(Protocol[Body]):
 
 
 def split_target(target: QueueRef[Body] | str) -> tuple[str, Codec[Body], str | None]:
-    """Returns the queue's name, the codec and the kind. A name means a queue whose bodies are JSON."""
-    return (target._queue_name, target._codec, target._kind) if isinstance(target, QueueRef) else (target, JSON, None)
+    """Returns the queue's name, the codec for sending and the kind. A name means a queue whose bodies are JSON."""
+    if isinstance(target, QueueRef):
+        return target._queue_name, target._sending_codec, target._kind
+    return target, JSON, None
 
 
 @dataclass(frozen=True)

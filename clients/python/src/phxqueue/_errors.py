@@ -141,8 +141,15 @@ def refuse_or_warn(is_strict: bool, refusal: str, *, warning: str | None = None,
     happens instead.
     """
     if is_strict:
-        raise argument_error(refusal)
+        error = argument_error(refusal)
+        vars(error)["_is_strict_refusal"] = True
+        raise error
     (warn_once if once else logger.warning)(warning or refusal)
+
+
+def is_strict_refusal(error: BaseException) -> bool:
+    """Whether `refuse_or_warn` has raised this error, which must reach the application with its code and its class."""
+    return isinstance(error, PhxQueueError) and "_is_strict_refusal" in vars(error)
 
 
 def warn_of_claims(claims: set[str], owner: str) -> None:

@@ -11,8 +11,9 @@ from urllib.parse import urlencode
 
 from ._bodies import check_kind
 from ._calls import Awaiting, Blocking, operation
+from ._creation import create_group
 from ._delivery import QueueRef, SessionOwner
-from ._errors import PhxQueueError, argument_error, logger, needing_level
+from ._errors import PhxQueueError, argument_error, needing_level
 from ._json import Json, to_json
 from ._limits import check_name
 from ._options import as_number, as_tenant, as_text, read_flag, read_settings, to_instant
@@ -44,26 +45,18 @@ class BaseGroup:
     def create(self, /, **settings: Any) -> Future[Json]:
         """Creates the group with settings of the HTTP API.
 
-        If it exists, this replaces all settings that it overrides, and logs a warning if that removes any. To change
-        some of them, use `update` or `if_exists="update"`.
+        If it exists, this replaces all settings that it overrides. If that removes any, it logs a warning, and a strict
+        client refuses the call, unless it has `if_exists="replace"`. To change some of them, use `update` or
+        `if_exists="update"`.
 
         With `kinds`, a list of names or of kinds, the group gets only such messages. None removes this filter, and a
         call without `kinds` keeps it.
         """
         session, fields = self._client._session, _read_group_settings(settings)
-        warns = "if_exists" not in fields
-        if fields.get("if_exists") == "replace":
-            # A server before release 0.5.0 replaces, and does not know the field.
-            del fields["if_exists"]
-        body = to_json(fields)
 
         async def create() -> Json:
             with _explaining_old_nodes():
-                info = await session.transport.request("PUT", self._path, body)
-            if warns and (removed := info.get("removed_overrides")):
-                remedy = 'use group.update, or if_exists="update"'
-                logger.warning("group.create has removed the overrides %s of %s: %s", removed, self.name, remedy)
-            return info
+                return await create_group(session.transport, self._queue_path, self.name, fields)
 
         return session.call(create)
 

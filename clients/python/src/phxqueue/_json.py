@@ -3,6 +3,8 @@
 import dataclasses
 import enum
 import json
+import math
+import re
 from collections.abc import Collection, Iterator, Mapping
 from datetime import date, time
 from decimal import Decimal
@@ -10,7 +12,7 @@ from json.encoder import encode_basestring
 from typing import Any
 from uuid import UUID
 
-from ._errors import warn_once
+from ._changed_values import report_change
 
 Json = dict[str, Any]
 
@@ -22,6 +24,9 @@ MASK = "**********"
 
 _TEXT_TYPES = (date, time, UUID, Decimal)
 _MASK_JSON = f'"{MASK}"'.encode()
+_SCALAR_TYPES = frozenset({str, int, float, bool, type(None)})
+# A key that the encoder may have made of a number, a Boolean or None.
+_CONVERTED_KEY = re.compile(rb'"(?:-?\d[\d.e+-]*|true|false|null)":')
 
 
 def _convert(value: Any) -> object:
@@ -29,7 +34,13 @@ def _convert(value: Any) -> object:
     if serializer := getattr(type(value), "__pydantic_serializer__", None):
         return serializer.to_python(value, mode="json", by_alias=True, round_trip=True)
     if dataclasses.is_dataclass(type(value)):
-        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+        fields = {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+        if not fields and getattr(value, "__dict__", None):
+            problem = (
+                f"a value of type {type(value).__qualname__} would arrive empty, because its dataclass has no fields"
+            )
+            report_change(f"{problem}: give its attributes type annotations")
+        return fields
     if isinstance(value, enum.Enum):
         return value.value
     if isinstance(value, date | time):
@@ -41,10 +52,17 @@ def _convert(value: Any) -> object:
 
 def _convert_with_keys(value: object) -> object:
     if isinstance(value, dict):
-        return {_convert_with_keys(key): _convert_with_keys(each) for key, each in value.items()}
+        return _to_object([(_convert_with_keys(key), _convert_with_keys(each)) for key, each in value.items()])
     if isinstance(value, list | tuple):
         return [_convert_with_keys(each) for each in value]
     return value if isinstance(value, str | int | float | None) else _convert_with_keys(_convert(value))
+
+
+def _to_object(pairs: list[tuple[Any, object]]) -> dict[Any, object]:
+    if len(converted := dict(pairs)) < len(pairs):
+        problem = 'a dictionary would lose an entry, because two of its keys are equal in JSON, as 1 and "1" are'
+        report_change(f"{problem}: convert its keys to strings")
+    return converted
 
 
 def _convert_unless_model(value: object) -> object:
@@ -72,8 +90,30 @@ def to_json(value: object) -> bytes:
     # JSON can hold an unpaired surrogate only as an escape.
     data = text.encode(errors="backslashreplace")
     if _MASK_JSON in data and any(to_json(secret) not in data for secret in secrets_in(value)):
-        warn_once(f"in a value of type {type(value).__qualname__}, {MASKED_SECRET}")
+        report_change(f"in a value of type {type(value).__qualname__}, {MASKED_SECRET}")
     return data
+
+
+def check_keys(data: bytes) -> None:
+    """Reports an object that has the same key twice. The encoder writes both entries, and a reader keeps the last."""
+    if _CONVERTED_KEY.search(data):
+        json.loads(data, object_pairs_hook=_to_object)
+
+
+def check_numbers(value: object, data: bytes) -> None:
+    """Reports NaN or Infinity in an untyped part of a model, where pydantic writes null instead of raising."""
+    if b"null" not in data or not _has_non_finite(value):
+        return
+    for part in _parts_of(value, set()):
+        # The application may have excluded the field, or given it a serializer.
+        serializer = getattr(type(part), "__pydantic_serializer__", None)
+        if serializer and _has_non_finite(serializer.to_python(part, warnings=False)):
+            problem = f"NaN or Infinity in a value of type {type(part).__qualname__} would arrive as None"
+            return report_change(f"{problem}: replace it with None or a string")
+
+
+def _has_non_finite(value: object) -> bool:
+    return any(isinstance(part, float) and not math.isfinite(part) for part in _parts_of(value, set()))
 
 
 def to_json_without_models(value: object) -> bytes | None:
@@ -151,8 +191,10 @@ def _parts_of(value: Any, seen: set[int]) -> Iterator[Any]:
     elif isinstance(value, Collection) and not isinstance(value, str | bytes):
         parts = value.values() if isinstance(value, Mapping) else value
     for part in parts:
+        if type(part) in _SCALAR_TYPES:
+            yield part
         # A field that is excluded from the JSON may refer to its owner.
-        if type(part) is str or id(part) not in seen:
+        elif id(part) not in seen:
             seen.add(id(part))
             yield from _parts_of(part, seen)
 

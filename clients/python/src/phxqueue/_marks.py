@@ -10,8 +10,18 @@ import json
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
-from ._errors import warn_once
-from ._json import MASK, MASKED_SECRET, Json, may_mask_secret, secrets_in, to_json, to_json_without_models
+from ._changed_values import report_change
+from ._json import (
+    MASK,
+    MASKED_SECRET,
+    Json,
+    check_keys,
+    check_numbers,
+    may_mask_secret,
+    secrets_in,
+    to_json,
+    to_json_without_models,
+)
 from ._pairing import is_model, keys_of, pair_instances
 
 MARKS_HEADER = "phxqueue-marks"
@@ -34,11 +44,14 @@ class Marked(bytes):
 
 def to_marked_json(value: object) -> bytes:
     """Like `to_json`, but returns `Marked` if the value contains a model."""
-    return to_json_without_models(value) or mark(to_json(value), value)
+    data = to_json_without_models(value) or mark(to_json(value), value)
+    check_keys(data)
+    return data
 
 
 def mark(data: bytes, *values: object) -> Marked:
     """Marks each field that is unset in one of the values for which the JSON stands."""
+    check_numbers(values[0], data)
     unset = {at for at, model, name in _number_fields(values, data) if name not in model.__pydantic_fields_set__}
     if may_mask_secret(values, data):
         unset.add(0)
@@ -78,8 +91,8 @@ def with_suffix(data: bytes, bytes_max: int) -> str:
     suffix = _SUFFIX_START + data.marks.translate(_TO_BLANKS)
     if len(data) + len(suffix) <= bytes_max:
         return data.decode() + suffix
-    # The work that has produced the value is done, and must not fail for this.
-    warn_once(f"a value is so close to its limit of {bytes_max} bytes that its unset fields will arrive as set")
+    problem = f"a value is so close to its limit of {bytes_max} bytes that its unset fields"
+    report_change(f"{problem} would arrive as set: make it smaller", warning=f"{problem} will arrive as set")
     return data.decode()
 
 

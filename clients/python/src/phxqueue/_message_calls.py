@@ -22,6 +22,7 @@ from ._bodies import (
     decode_result,
     dedup_id_of_kind,
     encode_message,
+    for_sending,
     split_message,
     without_defaults,
 )
@@ -84,7 +85,7 @@ class KindOrQueue(QueueRef[Body]):
         # The usual send has neither a span nor headers to look through.
         if tracing.tracer is not None or "headers" in options:
             return self._send([(body, options)], is_batch=False)
-        call = SendCall([encode_message(self._codec, body, options, self._kind)], is_batch=False)
+        call = SendCall([encode_message(self._sending_codec, body, options, self._kind)], is_batch=False)
         return self._client._session.send(self._path, call)
 
     @operation
@@ -231,7 +232,7 @@ class KindOrQueue(QueueRef[Body]):
             **(self._selector(dedup_id, key, tenant) if id is None else {}),
             **given_fields(id=as_tenant(signal_id)),
         }
-        text = encode_value(f'signal "{name}"', value, limits.SIGNAL_VALUE_BYTES_MAX)
+        text = encode_value(f'signal "{name}"', value, limits.SIGNAL_VALUE_BYTES_MAX, is_strict=self._client._is_strict)
         waits, limit_s = read_flag("until_read", until_read), to_seconds("timeout_ms", timeout_ms)
         waiting: Json = {"until_read": True, "wait_ms": 0} if waits else {}
         session, request = self._client._session, to_json({**fields, **waiting, "value": text})
@@ -285,7 +286,8 @@ class KindOrQueue(QueueRef[Body]):
         session = self._client._session
         with SendSpans(self._queue_name, session.transport.url) as spans:
             encoded = [
-                encode_message(self._codec, body, spans.start(options), self._kind) for body, options in messages
+                encode_message(self._sending_codec, body, spans.start(options), self._kind)
+                for body, options in messages
             ]
         for message in encoded:
             if "headers" in message:
@@ -300,7 +302,8 @@ class KindOrQueue(QueueRef[Body]):
         content: Json = {name: stored[name] for name in ("body", "body_base64", "headers_base64") if name in stored}
         merged = {**{name: value for name, value in stored.items() if name not in content}, **options}
         if body is not _ABSENT:
-            message = encode_message(without_defaults(self._codec), body, merged, self._kind)
+            codec = for_sending(without_defaults(self._codec), self._client._is_strict)
+            message = encode_message(codec, body, merged, self._kind)
         elif "body" in content or "body_base64" in content:
             message = encode_message(BYTES, bytes_of(content), merged, self._kind)
             if marks := (stored.get("headers") or {}).get(MARKS_HEADER):

@@ -440,6 +440,9 @@ def _read_search_text(given: object) -> str:
 
 
 def _check_selection(selection: Mapping[str, Any]) -> Json:
+    if unknown := selection.keys() - DeadLetterSelection.__optional_keys__:
+        problem = f"{min(unknown)!r} is not a known option of a selection: use ids, reason, all or group"
+        raise PhxQueueError("invalid_argument", problem, field=min(unknown))
     # A variable that is None by mistake must not widen the selection.
     if None in selection.values() or isinstance(selection.get("ids"), str):
         raise argument_error(f"a selection takes a list as ids, and no None, not {selection!r}")

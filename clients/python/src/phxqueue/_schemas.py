@@ -7,7 +7,8 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from ._errors import argument_error, warn_once
+from ._changed_values import report_change
+from ._errors import argument_error
 from ._json import MASKED_SECRET, Json, has_iterator, loses_secret, to_json
 from ._marks import apply_marks, mark, read_suffix
 from ._pairing import pair_instances
@@ -80,7 +81,7 @@ class Converter:
                 marked.given = mark(data, value)
                 return marked
         problem = f"the defaults in a value of type {type(read).__qualname__} cannot be stored"
-        warn_once(f"{problem}: set each field that has a default_factory")
+        report_change(f"{problem}: set each field that has a default_factory")
         return mark(data, value)
 
     @functools.cached_property
@@ -315,7 +316,8 @@ def _fields_of(node: Mapping[str, Any]) -> list[_Field]:
 def _put(target: Json, field: _Field, value: object) -> None:
     keys = next((path for path in field.paths if all(isinstance(key, str) for key in path)), None)
     if keys is None:
-        return warn_once(f"the field {field.name} is not read back, because its validation_alias has an index")
+        problem = f"the field {field.name} is not read back, because its validation_alias has an index"
+        return report_change(f"{problem}: add the field's name to it with AliasChoices", warning=problem)
     for key in keys[:-1]:
         target = target.setdefault(str(key), {})
     target[str(keys[-1])] = value

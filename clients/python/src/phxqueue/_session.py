@@ -108,6 +108,8 @@ class Session:
         self.running_steps = RunningSteps(self.io, self.transport)
         # The queues that are known to have feature level 5. A level never falls.
         self.level_5_queues: set[str] = set()
+        # The queues whose lack of `stable_keys` the session has logged.
+        self.queues_advised: set[str] = set()
         self.workers: set[SessionWorker] = set()
         self.is_closing = False
         # Whether `close` has finished waiting for the workers, after which calls are refused.

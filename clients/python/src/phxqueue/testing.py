@@ -1,7 +1,8 @@
 """A throw-away server and other helpers for the tests of an application.
 
-With `pytest_plugins = ["phxqueue.testing"]` in `conftest.py`, pytest gets the fixtures `phxqueue_url` and
-`phxqueue_client`. The word PYTEST_DONT_REWRITE lets that file import this module too, without a warning.
+With `pytest_plugins = ["phxqueue.testing"]` in `conftest.py`, pytest gets the fixtures `phxqueue_url`,
+`phxqueue_client` and `phxqueue_strict`. The word PYTEST_DONT_REWRITE lets that file import this module too, without a
+warning.
 """
 
 from __future__ import annotations
@@ -185,9 +186,14 @@ if importlib.util.find_spec("pytest") is not None:
             yield server.url
 
     @pytest.fixture
-    def phxqueue_client(phxqueue_url: str) -> Iterator[Client]:
+    def phxqueue_strict() -> bool:
+        """Whether `phxqueue_client` is strict. To make it so, override this fixture with one that returns True."""
+        return False
+
+    @pytest.fixture
+    def phxqueue_client(phxqueue_url: str, phxqueue_strict: bool) -> Iterator[Client]:
         """A client of that server. After the test, its workers are closed and all queues are deleted."""
-        client = connect(phxqueue_url)
+        client = connect(phxqueue_url, strict=phxqueue_strict)
         yield client
         client.close(timeout_ms=0)
         with connect(phxqueue_url) as client:

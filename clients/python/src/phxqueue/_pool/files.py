@@ -39,11 +39,12 @@ def pass_flags_on(options: object) -> list[str]:
     """Returns the interpreter's options for `given_flag`. A process has those before it imports any module."""
     values = {name: getattr(options, name) for name in CONNECTION_FLAGS}
     given = [name for name, value in values.items() if value and value != read_variable(CONNECTION_FLAGS[name])]
-    return [f"-Xphxqueue_{name}={values[name]}" for name in given]
+    strict = ["-Xphxqueue_strict=true"] if getattr(options, "strict", False) else []
+    return [*(f"-Xphxqueue_{name}={values[name]}" for name in given), *strict]
 
 
 def given_flag(name: str) -> str | None:
-    """In a process of a pool, returns the value that the pool's command line has given one of `CONNECTION_FLAGS`."""
+    """In a process of a pool, returns the value that its command line has given `strict` or a connection's flag."""
     value: str | None = sys._xoptions.get(f"phxqueue_{name}")
     return value
 

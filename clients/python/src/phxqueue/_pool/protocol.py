@@ -58,6 +58,7 @@ class PoolOptions:
     # A parent of 0.5.0 lacks these options, and may start a process after the package has been upgraded.
     prefetch: int | None = None
     reload: bool = False
+    strict: bool = False
 
 
 def encode(kind: str, fields: Json) -> bytes:

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import dataclass
 
-from .._errors import PhxQueueError, StepLimitError, is_final, is_mistake, mistake
+from .._errors import PhxQueueError, StepLimitError, is_final, is_mistake, is_strict_refusal, mistake
 from .._io import complete, jitter, now
 from .._json import Json
 from .._working.runners import NOT_BLOCKING, NOT_CALLED, ThreadRunner, await_call, block_on_call
@@ -90,8 +90,14 @@ class Action:
 
     def _encode(self, call: StepCall, value: object) -> str:
         try:
-            return encode_value(call.label, value, encode=self.encode)
+            return encode_value(
+                call.label, value, encode=self.encode, is_strict=self.workflow.message._session.is_strict
+            )
         except PhxQueueError as error:
+            if is_strict_refusal(error):
+                # Each retry would repeat the action, and then fail again.
+                self.workflow.refusal = mistake(error)
+                raise
             raise StepLimitError(error.code, error.detail) from error.__cause__
 
     async def _back_off(self, call: StepCall, retry: Retry, error: Exception) -> None:

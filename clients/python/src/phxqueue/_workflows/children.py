@@ -134,7 +134,7 @@ def freeze(workflow: Workflow, name: str, queue: QueueRef[Any], messages: Sequen
         # The spawn reports a failure in its turn.
         with contextlib.suppress(Exception):
             body, options = split_message(message)
-            frozen = _Encoded(encode_bytes(queue._codec, body))
+            frozen = _Encoded(encode_bytes(queue._sending_codec, body))
             children[at] = {**{option: copy.copy(value) for option, value in options.items()}, "body": frozen}
             size += len(frozen.data)
     return children
@@ -238,7 +238,7 @@ def _encode_child(queue: QueueRef[Any], message: BatchMessage, spans: SendSpans)
         if options.get("dedup_id") is not None:
             raise argument_error("a child cannot have a dedup_id, because spawn already stores it exactly once")
         options = spans.start(options)
-        data = body.data if isinstance(body, _Encoded) else encode_body(queue._codec, body)[1]
+        data = body.data if isinstance(body, _Encoded) else encode_body(queue._sending_codec, body)[1]
         encoded = encode_forwarded(BYTES, data, options, queue._kind)
         if not isinstance(data, Marked) or data.given is None:
             return _Outgoing(encoded, encoded)

@@ -6,8 +6,9 @@ from collections.abc import Callable
 from typing import Any
 
 from .. import _limits as limits
+from .._changed_values import encode_for
 from .._delivery import Delivery
-from .._errors import PhxQueueError, argument_error, mistake
+from .._errors import PhxQueueError, argument_error, is_strict_refusal, mistake
 from .._identity import step_key
 from .._json import Json
 from .._marks import to_marked_json, with_suffix
@@ -91,15 +92,19 @@ def encode_value(
     value: object,
     bytes_max: int = limits.STEP_VALUE_BYTES_MAX,
     encode: Callable[[object], bytes] | None = None,
+    *,
+    is_strict: bool = False,
 ) -> str:
     """Converts the value of a step or a signal to JSON text."""
     try:
-        text = (encode or to_marked_json)(value)
+        text = encode_for(is_strict, encode or to_marked_json, value)
     except Exception as cause:
+        if is_strict_refusal(cause):
+            raise
         raise argument_error(f"the value of {owner} cannot be encoded as JSON: {cause}") from cause
     if len(text) > bytes_max:
         raise PhxQueueError("workflow_limit", f"the value of {owner} may have {bytes_max} bytes, but has {len(text)}")
-    return with_suffix(text, bytes_max)
+    return encode_for(is_strict, with_suffix, text, bytes_max)
 
 
 def decode_value(text: str | None, default: object = None) -> Any:

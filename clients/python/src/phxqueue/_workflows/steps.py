@@ -185,8 +185,9 @@ class BaseStep:
         return workflow.step(call)
 
     def _continue_as_new(self, value: object) -> Coroutine[Any, Any, NoReturn]:
+        is_strict = self._workflow.message._session.is_strict
         with checking_arguments():
-            fields = {} if value is None else {"value": encode_value("continue_as_new", value)}
+            fields = {} if value is None else {"value": encode_value("continue_as_new", value, is_strict=is_strict)}
         return self._workflow.step(StepCall("", "continue", decode_value, fields=fields, needs_level_5=True))
 
 

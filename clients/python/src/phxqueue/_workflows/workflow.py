@@ -26,6 +26,7 @@ from .._errors import (
     logger,
     members_of,
     mistake,
+    refuse_or_warn,
 )
 from .._io import complete, now
 from .._json import Json
@@ -74,8 +75,10 @@ class Workflow:
         # By the name of its step: the request that stores an action's final error as a failed attempt.
         self._final_attempts: dict[str, Json] = {}
         # The first failure that is not final, until the handler goes on and is warned. It is warned once.
-        self._passing_failure: StepCall | None = None
+        self._passing_failure: Failure | None = None
         self._has_warned = False
+        # The mistake for which a strict client fails this run, even if the handler catches the error.
+        self.refusal: PhxQueueError | None = None
         # The error to report instead of CancelledError after a suspension has cancelled the handler.
         self._cancellation: BaseException | None = None
         self._has_ignored_suspension = False
@@ -199,11 +202,17 @@ class Workflow:
             return None
         if wait := self.scheduler.skipped_wait:
             return skipped_wait_error(wait, "returned")
-        loss = find_lost_sends(self._lease) if self._lease.choice is None else None
+        loss = self.find_ack_refusal() if self._lease.choice is None else None
         return loss or self._awaits.find_left_behind() or self._failures.find_unseen()
+
+    def find_ack_refusal(self) -> PhxQueueError | None:
+        """Returns the error because of which the message must not be acknowledged."""
+        return self.refusal or find_lost_sends(self._lease)
 
     def explain(self, error: BaseException) -> BaseException:
         """Returns the error that counts for a handler that has raised `error`."""
+        if self.refusal is not None and is_mistake(self.refusal) and isinstance(error, Exception):
+            return self.refusal
         if isinstance(error, PhxQueueError) and error.code == "rolled_back" and self.scheduler.has_recorded:
             # A step may have written in the transaction that was left open, and a retry would skip it.
             return mistake(error)
@@ -333,6 +342,8 @@ class Workflow:
         if error := self.scheduler.find_lease_error(call):
             raise error
         name, step, outer = call.name, call.label, call.scope.call
+        if self.refusal is not None and outer is None:
+            raise self.refusal
         action = "retry" if call.backoff_ms else {"run": "", "spawn": "", "continue": "run"}.get(call.kind, "wait")
         if action and self._lease.is_in_batch:
             problem = f"{step} cannot {action} in work_batch, which would stop the whole batch: use work"
@@ -357,10 +368,20 @@ class Workflow:
                 if scope.call is not None:
                     scope.names.append(name)
         if (failed := self._passing_failure) and outer is None and not self._has_warned:
-            self._has_warned = True
-            problem = "%r goes on after an unrecorded failure of step %r, which the next run tries again"
-            remedy = "give that step a retry, or catch its error inside it"
-            logger.warning(f"{problem}: {remedy}", self.message, failed.name)
+            self._report_going_on(call, failed)
+
+    def _report_going_on(self, call: StepCall, failed: Failure) -> None:
+        """The next run tries the failed step again, and so may take the other branch of the handler too."""
+        failure = f"an unrecorded failure of step {failed.call.name!r}, which the next run tries again"
+        remedy = "give that step a retry, or catch its error inside it"
+        refusal = f"{call.label} cannot follow {failure}: {remedy}"
+        warning = f"{self.message!r} goes on after {failure}: {remedy}"
+        try:
+            refuse_or_warn(self.message._session.is_strict, refusal, warning=warning, once=False)
+        except PhxQueueError as error:
+            self.refusal = error
+            raise error from failed.error
+        self._has_warned = True
 
     async def _await_entry(self, call: StepCall) -> Json:
         while True:
@@ -414,7 +435,7 @@ class Workflow:
             failure.is_final = failure.is_recorded = True
             recorded = decode_value(entry["value"]) if entry["kind"] == "failure" else {}
             was_last = recorded.get("last_attempt", was_last and self.message.attempt == 1)
-        elif is_wrong or call.kind == "continue" or self.scheduler.find_lease_error(call):
+        elif is_wrong or error is self.refusal or call.kind == "continue" or self.scheduler.find_lease_error(call):
             pass
         elif call.name not in self.journal.finished and (is_last or is_final(error)):
             failure.is_final = True
@@ -423,7 +444,7 @@ class Workflow:
             failure.fields |= {"last_attempt": was_last, **({"aborted": True} if self.is_abort(error) else {})}
             failure.fields |= call.outer_fields
         elif not call.is_nested:
-            self._passing_failure = self._passing_failure or call
+            self._passing_failure = self._passing_failure or failure
         call.scope.last_attempt = (was_last, self._call_count) if failure.is_final else None
         self.scheduler.note_failure(failure)
 

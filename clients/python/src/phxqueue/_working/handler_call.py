@@ -189,7 +189,7 @@ class HandlerCall(CallTimer):
         action, fields = "nack", {}
         if error is None:
             keeps_result = self._caller.job.batching is None and first.json.get("keep_results") and not first.choice
-            action, fields = "ack", result_fields(result, call[0].message._report_omission) if keeps_result else {}
+            action, fields = "ack", result_fields(result, call[0].message) if keeps_result else {}
             for held in call:
                 held.message._on_late_call = self._caller.report
                 if held.message._claims and not held.lease.choice and (lost := held.message._claims.errors()):

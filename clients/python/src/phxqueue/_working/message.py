@@ -10,24 +10,25 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from datetime import datetime
 from functools import cached_property
-from typing import TYPE_CHECKING, Generic, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
 
 from .. import _identity as identity
 from .. import _limits as limits
 from .._bodies import KIND_HEADER, Body, Codec, MessageOptions, bytes_of, decode_body, encode_forwarded
 from .._calls import Awaiting, Blocking, eager_operation, wait_on
+from .._changed_values import encode_for
 from .._claim_outcomes import ClaimOutcomes
 from .._delivery import Delivery, Host, QueueRef
 from .._error_text import STACK_HEADING, cut_text
-from .._errors import PhxQueueError, argument_error, handler_logger, logger, members_of, mistake, warn_once
+from .._errors import PhxQueueError, argument_error, handler_logger, logger, members_of, mistake, refuse_or_warn
 from .._io import complete
-from .._json import Json, to_json
+from .._json import Json, check_keys, check_numbers, to_json
 from .._marks import to_marked_json, with_suffix
 from .._options import as_boolean, as_choice, read_choice, read_flag, read_integer
 from .._session import Session
 from .._tracing import SendSpans
+from .._workflows.calls import Scope
 from .._workflows.journal import UNFINISHED_KINDS
-from .._workflows.sends import find_lost_sends
 from .._workflows.steps import AsyncStep, Step
 from .._workflows.workflow import Workflow, is_foreign_thread
 from .lazy import Lazy
@@ -161,13 +162,17 @@ class BaseMessage(Delivery, Generic[Body]):
             raise mistake(argument_error(f"{problem}: send the message to the outbox in the claim's transaction"))
         self._session.check_process()
         self._report_if_late("send_on_ack")
+        is_foreign = is_foreign_thread(is_async=isinstance(self, Awaiting))
+        actions = self._find_actions_of_thread() if is_foreign else []
         with SendSpans(queue._queue_name, self._session.transport.url) as spans:
-            encoded = encode_forwarded(queue._codec, body, spans.start(options), queue._kind)
+            encoded = encode_forwarded(queue._sending_codec, body, spans.start(options), queue._kind)
             send = {"queue": queue._queue_name, **encoded}
             self._lease.add_send(send)
         spans.end(None)
-        if is_foreign_thread(is_async=isinstance(self, Awaiting)):
-            self._note_thread_send(send)
+        for action in actions:
+            action.thread_sends.append(send)
+        if is_foreign and not actions:
+            self._lease.thread_sends.append(send)
 
     @eager_operation
     def ack(self, result: object = None) -> Future[None]:
@@ -175,12 +180,12 @@ class BaseMessage(Delivery, Generic[Body]):
 
         In a worker, it waits while the messages of `send_on_ack` have no room.
         """
-        return self._settle("ack", result_fields(result, self._report_omission))
+        return self._settle("ack", result_fields(result, self))
 
     @eager_operation
     def nack(self, reason: object = None, *, delay_ms: int | None = None, dead: bool = False) -> Future[None]:
         """Reports a failure. The message is retried after `delay_ms` or the group's backoff, unless it is `dead`."""
-        fields: Json = {"dead": _read_dead(dead)}
+        fields: Json = {"dead": _read_dead(dead, self._session.is_strict)}
         if reason is not None:
             fields["reason"] = to_reason(reason)
         if delay_ms is not None:
@@ -220,7 +225,7 @@ class BaseMessage(Delivery, Generic[Body]):
 
         In a worker that still holds the message, an outage drops the report and raises nothing.
         """
-        text = to_json(value)
+        text = encode_for(self._session.is_strict, _encode_progress, value)
         if len(text) > limits.PROGRESS_BYTES_MAX:
             raise argument_error(f"the progress may have {limits.PROGRESS_BYTES_MAX} bytes, but has {len(text)}")
         return self._session.call(lambda: self._lease.report(text.decode()))
@@ -235,19 +240,37 @@ class BaseMessage(Delivery, Generic[Body]):
         handler_logger.info("%r: %s", self, line, stacklevel=2)
 
     def _begin_workflow(self) -> Workflow:
+        if self._session.is_strict:
+            self._advise_stable_keys()
         # Two threads may get here at once.
         workflow: Workflow = vars(self).setdefault("_workflow", Workflow(self))
         return workflow
 
-    def _note_thread_send(self, send: Json) -> None:
-        """The thread may work for the handler and not for a step, or the message may never need a later run."""
-        actions = [] if self._workflow is None else self._workflow.scheduler.list_own_actions()
-        for action in actions:
-            action.thread_sends.append(send)
-        if actions:
-            warn_once(f"a thread has called send_on_ack during a step of queue {self.queue}; {_SEND_IN_STEP}")
-        else:
-            self._lease.thread_sends.append(send)
+    def _advise_stable_keys(self) -> None:
+        session = self._session
+        # A receive declares `stable_keys` exactly if its queue has that setting.
+        if f"/v1/queues/{self.queue}" in session.transport.stable_key_queues or self.queue in session.queues_advised:
+            return
+        session.queues_advised.add(self.queue)
+        problem = f"queue {self.queue} lacks stable_keys, so a restore or a replay can change the keys of its steps"
+        command = f"phxqueue queue update {self.queue} --stable-keys"
+        logger.warning("%s: upgrade all of its workers, and then run `%s`", problem, command)
+
+    def _find_actions_of_thread(self) -> list[Scope]:
+        """Returns the steps for which a thread that calls `send_on_ack` may work, and reports that there are any.
+
+        The thread may work for the handler instead, or the message may never need a later run.
+        """
+        if self._workflow is None or not (actions := self._workflow.scheduler.list_own_actions()):
+            return []
+        problem = f"a thread has called send_on_ack during a step of queue {self.queue}; {_SEND_IN_STEP}"
+        try:
+            refuse_or_warn(self._session.is_strict, problem)
+        except PhxQueueError as error:
+            # Nobody may see the thread's error, and a retry would skip the step with its follow-up.
+            self._workflow.refusal = mistake(error)
+            raise
+        return actions
 
     def _report_omission(self, error: PhxQueueError) -> None:
         if self._report is None:
@@ -262,7 +285,7 @@ class BaseMessage(Delivery, Generic[Body]):
 
     def _settle(self, action: str, fields: Json, error: BaseException | None = None) -> Future[None]:
         self._session.check_process()
-        if action == "ack" and self._workflow is not None and (loss := find_lost_sends(self._lease)):
+        if action == "ack" and self._workflow is not None and (loss := self._workflow.find_ack_refusal()):
             raise loss
         if action == "ack" and self._lease.choice is None:
             if not all(is_stopped() for is_stopped in self._running_claims.copy()):
@@ -312,24 +335,37 @@ class AsyncMessage(BaseMessage[Body], Awaiting):
             self._lease.on_signal.remove(notify)
 
 
-def result_fields(value: object, on_omitted: Callable[[PhxQueueError], None]) -> Json:
+def result_fields(value: object, message: BaseMessage[Any]) -> Json:
     """The fields with which an ack stores a result. A value that cannot be stored must not repeat the job."""
 
     def omit(why: str, problem: str, cause: Exception | None = None) -> Json:
         error = PhxQueueError("result_omitted", f"the message is acknowledged, but its result {problem}")
         error.__cause__ = cause
-        on_omitted(error)
+        message._report_omission(error)
         return {"result_omitted": why}
 
     if value is None:
         return {}
     try:
-        text = to_marked_json(value)
+        text = encode_for(message._session.is_strict, _encode_result, value)
     except Exception as cause:
         return omit("not_encodable", f"cannot be encoded: {cause}", cause)
-    if len(text) > limits.RESULT_BYTES_MAX:
+    if text is None:
         return omit("too_large", f"exceeds {limits.RESULT_BYTES_MAX} bytes")
-    return {"result": with_suffix(text, limits.RESULT_BYTES_MAX)}
+    return {"result": text}
+
+
+def _encode_result(value: object) -> str | None:
+    """Returns None if the value is too large."""
+    data = to_marked_json(value)
+    return None if len(data) > limits.RESULT_BYTES_MAX else with_suffix(data, limits.RESULT_BYTES_MAX)
+
+
+def _encode_progress(value: object) -> bytes:
+    data = to_json(value)
+    check_keys(data)
+    check_numbers(value, data)
+    return data
 
 
 def to_reason(error: object) -> str:
@@ -351,10 +387,11 @@ def to_reason(error: object) -> str:
     return summary + STACK_HEADING + stack.encode()[-half:].decode(errors="ignore")
 
 
-def _read_dead(dead: object) -> bool:
+def _read_dead(dead: object, is_strict: bool) -> bool:
     """Release 0.4.0 took any text for true, which was wrong only for a text that denies."""
     if isinstance(flag := as_boolean(dead), str) and flag and as_choice(flag) not in ("0", "no", "off"):
-        warn_once("dead must be True or False, and a text counts as True")
+        warning = "dead must be True or False, and a text counts as True"
+        refuse_or_warn(is_strict, f"dead must be True or False, not {dead!r}", warning=warning)
         return True
     return read_flag("dead", dead)
 

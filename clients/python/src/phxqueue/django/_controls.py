@@ -34,7 +34,7 @@ def signal(queue: str | QueueRef[Any], name: str, value: object = None, **option
 
     It needs PostgreSQL with the outbox, and takes the arguments of `phxqueue.postgres.signal`.
     """
-    _add(to_signal(queue, name, value, options))
+    _add(to_signal(queue, name, value, options, is_strict=get_settings().strict))
 
 
 async def asignal(

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any
 from asgiref.sync import sync_to_async
 from django.db import connections
 
-from .._bodies import Body, Codec, MessageOptions
+from .._bodies import Body, Codec, MessageOptions, for_sending
 from .._calls import block_on
 from .._delivery import QueueRef, split_target
-from .._errors import PhxQueueError
+from .._errors import PhxQueueError, argument_error
 from .._json import Json
 from .._sending.sender import SendCall
 from .._tracing import SendSpans
@@ -54,8 +54,11 @@ def send_message(
 ) -> str:
     """Does the work of `send`. The last two arguments apply without an outbox: `settings` creates a missing queue."""
     app, queue = get_settings(), check_queue_name(queue)
+    # A web server runs no system checks.
+    if app.strict and (problem := app.find_unaccepted_risk()):
+        raise argument_error(f"{problem}: to accept that, set PHXQUEUE['OUTBOX'] to False")
     with SendSpans(queue, app.url[0]) as spans:
-        outbox_id, message = encode_row(codec, body, spans.start(options), kind)
+        outbox_id, message = encode_row(for_sending(codec, app.strict), body, spans.start(options), kind)
         if app.has_outbox:
             outbox.insert(app.database, queue, message)
         elif waits_for_commit and (connection := connections[app.database]).connection is not None:

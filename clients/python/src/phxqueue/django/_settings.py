@@ -53,6 +53,12 @@ class Settings:
         """Whether messages go through the outbox."""
         return connections[self.database].vendor == "postgresql" if self.outbox is None else self.outbox
 
+    def find_unaccepted_risk(self) -> str | None:
+        """Describes the risk of sending without an outbox, unless the project has one or has set `OUTBOX` to False."""
+        if self.outbox is not None or self.has_outbox:
+            return None
+        return f"the database {self.database!r} is not PostgreSQL, so a crash after a commit can lose a message"
+
 
 def read_options(where: str, given: object, readers: Mapping[str, Reader]) -> tuple[dict[str, Any], list[str]]:
     """Reads a dictionary of the settings. Returns its values by their keys in lower case, and its mistakes."""
@@ -138,7 +144,7 @@ _READERS: dict[str, Reader] = {
     "CLIENT_KEY_FILE": _read_certificate_path,
     "TIMEOUT_MS": _read_limit(30_000),
     "FAILOVER_MS": _read_limit(5_000),
-    "STRICT": read_flag,
+    "STRICT": lambda key, value: read_flag(key, given_flag("strict") or value),
     "HANDLERS": _read_handlers,
     "QUEUES": _read_queues,
     "DATABASE": _read_database,

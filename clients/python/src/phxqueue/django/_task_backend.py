@@ -13,9 +13,10 @@ from django.utils.crypto import get_random_string
 from django.utils.timezone import get_default_timezone, is_aware, make_aware
 
 from .._bodies import BYTES, JSON, decode_body
+from .._changed_values import encode_for
 from .._errors import PhxQueueError, argument_error
 from .._handlers import Handlers
-from .._json import Json, to_json
+from .._json import Json, check_keys, to_json
 from .._limits import CONCURRENCY_MAX, DELAY_MS_MAX, PREFETCH_MAX, check_name
 from .._options import read_flag, read_integer
 from . import _outbox as outbox
@@ -111,7 +112,9 @@ class TaskBackend(BaseTaskBackend):
             # The queue drops the microseconds.
             options["deliver_at"] = max(now, min(run_after, now + DELAY_MAX)) + timedelta(microseconds=999)
         queue = self._queue_of(task.queue_name)
-        send_message(queue, BYTES, to_json(body), options, waits_for_commit=False, settings=_settings_of(queue))
+        data = to_json(body)
+        encode_for(get_settings().strict, check_keys, data)
+        send_message(queue, BYTES, data, options, waits_for_commit=False, settings=_settings_of(queue))
         result = to_result(task, body, {})
         signals.task_enqueued.send(type(self), task_result=result)
         return result

@@ -39,9 +39,9 @@ def check_settings(**_: object) -> list[CheckMessage]:
     if django.VERSION < (6,) and not apps.is_installed("django_tasks"):
         messages += backend_messages
     settings = get_settings()
-    if settings.outbox is None and not settings.has_outbox:
-        problem = f"the database {settings.database!r} is not PostgreSQL, so a crash after a commit can lose a message"
-        messages.append(Warning(problem, hint="To accept that, set PHXQUEUE['OUTBOX'] to False.", id="phxqueue.W001"))
+    if problem := settings.find_unaccepted_risk():
+        level, id = (Error, "phxqueue.E004") if settings.strict else (Warning, "phxqueue.W001")
+        messages.append(level(problem, hint="To accept that, set PHXQUEUE['OUTBOX'] to False.", id=id))
     return messages
 
 

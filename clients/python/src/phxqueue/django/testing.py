@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, cast
 from asgiref.sync import async_to_sync
 from django.db import connections
 
-from .._bodies import JSON, KIND_HEADER, MessageOptions, StoredMessage, decode_result, encode_message
+from .._bodies import JSON, KIND_HEADER, MessageOptions, StoredMessage, decode_result, encode_message, for_sending
 from .._delivery import QueueRef
 from .._errors import argument_error
 from .._io import now
@@ -105,7 +105,8 @@ def run_handler(
     """
     plain = Registration("test", None, JSON, handler, {}, None)
     registration = next((each for each in _registered() if each.handler == handler), plain)
-    message = encode_message(registration.codec, body, options, registration.kind)
+    codec = for_sending(registration.codec, (registration.client or get_client())._is_strict)
+    message = encode_message(codec, body, options, registration.kind)
     message |= {} if id is None else {"id": check_name(id)}
     return _run(registration, {**message, "attempt": attempt, "last_attempt": last_attempt})
 
@@ -195,8 +196,11 @@ def _open_transaction() -> Any:
     return connection
 
 
+@dataclass(frozen=True)
 class _NoServer:
     """Takes the place of a lease's `Settler`, and confirms every action."""
+
+    is_strict: bool
 
     async def add(self, *_: object) -> None:
         pass
@@ -229,7 +233,7 @@ def _run(registration: Registration, sent: Json) -> Outcome:
     lease = message._lease
     if lease.choice is None:
         message._claims.check()
-        lease.choose("ack", {} if registration.batching else result_fields(result, message._report_omission))
+        lease.choose("ack", {} if registration.batching else result_fields(result, message))
     assert lease.choice is not None
     action, fields = lease.choice
     for follow_up in fields.get("send", []):
@@ -242,6 +246,6 @@ def _deliver(registration: Registration, sent: Json, *, is_async: bool) -> BaseM
     delivery: Json = {"id": str(uuid.uuid4()), "receipt": "", "sent_at": datetime.now(timezone.utc).isoformat()}
     delivery = {"headers": {}, "attempt": 1, "isolate": False, **delivery, **sent}
     queue = QueueRef(client, registration.name, registration.codec)
-    lease = Lease(cast(Settler, _NoServer()), queue._path, delivery, _LEASE_MS, now())
+    lease = Lease(cast(Settler, _NoServer(client._is_strict)), queue._path, delivery, _LEASE_MS, now())
     group = check_group(registration.options.get("group"))
     return (_AsyncMessage if is_async else _Message)(queue, client._session, group, lease)

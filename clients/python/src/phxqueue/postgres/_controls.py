@@ -82,11 +82,14 @@ def to_abort(queue: str | QueueRef[Any], options: AbortOptions) -> Control:
     return _to_control(queue, "abort", fields, options)
 
 
-def to_signal(queue: str | QueueRef[Any], name: str, value: object, options: SignalOptions) -> Control:
-    """Checks the arguments of a signal."""
+def to_signal(
+    queue: str | QueueRef[Any], name: str, value: object, options: SignalOptions, *, is_strict: bool = False
+) -> Control:
+    """Checks the arguments of a signal. A queue of a strict client makes the call strict too."""
     _check_names("a signal", options, SignalOptions.__optional_keys__)
     fields: Json = {"name": limits.check_signal_name(name)}
-    fields["value"] = encode_value(f'signal "{name}"', value, limits.SIGNAL_VALUE_BYTES_MAX)
+    is_strict |= isinstance(queue, QueueRef) and queue._client._is_strict
+    fields["value"] = encode_value(f'signal "{name}"', value, limits.SIGNAL_VALUE_BYTES_MAX, is_strict=is_strict)
     if (signal_id := options.get("id")) is not None:
         fields["id"] = check_key("id", as_tenant(signal_id))
     return _to_control(queue, "signal", fields, options)

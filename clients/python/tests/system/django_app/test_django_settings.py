@@ -45,6 +45,7 @@ def test_a_correct_project_has_no_problems():
         ({"KEEP_SENT_MS": -1}, "E001: PHXQUEUE['KEEP_SENT_MS'] is not valid"),
         ({"QUEUES": {"a": {"dead_letter_queue": "b"}, "b": {"dead_letter_queue": "a"}}}, "form a cycle"),
         ({"DATABASE": "other"}, "DATABASES has no alias 'other'"),
+        ({"STRICT": "maybe"}, "E001: PHXQUEUE['STRICT'] is not valid"),
         ({"RELAY": "no"}, "E001: PHXQUEUE['RELAY'] is not valid"),
         ({"DATABASE": "lite", "OUTBOX": True}, "E001: PHXQUEUE['OUTBOX'] needs PostgreSQL"),
         ({"DATABASE": "lite"}, "W001: the database 'lite' is not PostgreSQL"),
