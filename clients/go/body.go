@@ -3,6 +3,7 @@ package phxqueue
 import (
 	"bytes"
 	"encoding/json"
+	"reflect"
 )
 
 func encodeJSON(value any) ([]byte, error) {
@@ -15,27 +16,62 @@ func encodeJSON(value any) ([]byte, error) {
 	return bytes.TrimSuffix(text.Bytes(), []byte("\n")), nil
 }
 
-func decodeJSON(data []byte, target any) error {
+// valueUse is the subject of a warning about a value.
+type valueUse struct {
+	noun    string
+	of      reflect.Type
+	decodes bool
+}
+
+// encodeValue encodes a value of the program, which the noun names in an error.
+func encodeValue(m *mistakes, noun string, value any) ([]byte, error) {
+	if value == nil {
+		return encodeJSON(nil)
+	}
+	v := reflect.ValueOf(value)
+	s := shapeOf(v.Type())
+	if s.parts&pointerMarshalers != 0 {
+		// encoding/json calls a method with a pointer receiver just on an addressable value, as every decoded one is.
+		pointer := reflect.New(v.Type())
+		pointer.Elem().Set(v)
+		v = pointer.Elem()
+		value = pointer.Interface()
+	}
+	text, err := encodeJSON(value)
+	if err != nil {
+		return nil, err
+	}
+	if loss := findLoss(v, s, text); loss != "" {
+		err = m.refuseOrWarn(valueUse{noun, v.Type(), false}, noun+loss)
+	}
+	return text, err
+}
+
+// decodeValue decodes into a pointer of the program.
+func decodeValue(m *mistakes, noun string, data []byte, target any) error {
 	if err := json.Unmarshal(data, target); err != nil {
 		return newError(ErrInvalidBody, "cannot decode into %T: %w", target, err)
+	}
+	if rounding := findRounding(data, target); rounding != "" {
+		return m.refuseOrWarn(valueUse{noun, reflect.TypeOf(target), true}, noun+rounding)
 	}
 	return nil
 }
 
-func encodeBody(body any) ([]byte, error) {
+func encodeBody(m *mistakes, body any) ([]byte, error) {
 	switch body := body.(type) {
 	case []byte:
 		return append([]byte{}, body...), nil // The caller may reuse its buffer.
 	case Outgoing, []Outgoing:
 		return nil, invalid("a prepared message is not a body: pass it to SendBatch")
 	}
-	return encodeJSON(body)
+	return encodeValue(m, "body", body)
 }
 
-func decodeBody(data []byte, target any) error {
+func decodeBody(m *mistakes, data []byte, target any) error {
 	if raw, ok := target.(*[]byte); ok {
 		*raw = data
 		return nil
 	}
-	return decodeJSON(data, target)
+	return decodeValue(m, "body", data, target)
 }

@@ -3,7 +3,7 @@
 // [Connect] returns a [Client], whose [Queue] values send messages and run workers. A [Kind] gives a name and a Go
 // type to one sort of message. All three are safe for concurrent use.
 //
-//	client, err := phxqueue.Connect(ctx, phxqueue.Config{URLs: urls})
+//	client, err := phxqueue.Connect(ctx, phxqueue.Config{URLs: urls, Strict: true})
 //	jobs, err := client.CreateQueue(ctx, "jobs")
 //	resize := phxqueue.NewKind[Resize](jobs, "resize")
 //	sent, err := resize.Send(ctx, Resize{Width: 800}, phxqueue.WithKey("user-42"))
@@ -12,7 +12,8 @@
 // A body of the type []byte is sent and delivered as it is. Every other body is JSON, as in the other clients.
 //
 // The client repeats its calls on other nodes during a failover, and stores no message twice by doing so. Delivery is
-// at least once, so a handler must be idempotent, or use [Delivery.Claim]. A failed call returns an [*Error].
+// at least once, so a handler must be idempotent, or use [ClaimSQL] or [ClaimPgx]. A failed call returns an
+// [*Error].
 package phxqueue
 
 import (
@@ -41,7 +42,12 @@ type Config struct {
 	FailoverAfter time.Duration
 	// BufferBytes limits the unfinished sends of each queue. Further sends block. The default is 16 MiB.
 	BufferBytes int
-	// Logger gets the errors of workers, and failed attempts at the debug level. The default is [slog.Default].
+	// Strict refuses a probable mistake of the program with [ErrInvalidArgument], such as a value that would arrive
+	// changed. Without it, the client logs one warning and continues. A strict client also gives the queues that it
+	// creates [StableKeys]. Set it in every new program.
+	Strict bool
+	// Logger gets warnings, the errors of workers, and failed attempts at the debug level. The default is
+	// [slog.Default].
 	Logger *slog.Logger
 }
 
@@ -50,6 +56,7 @@ type Client struct {
 	config    Config
 	transport *transport
 	isolation *isolation
+	mistakes  *mistakes
 
 	mu           sync.Mutex
 	queues       map[string]*Queue
@@ -82,6 +89,7 @@ func Connect(ctx context.Context, config Config) (*Client, error) {
 		config:    config,
 		transport: transport,
 		isolation: newIsolation(),
+		mistakes:  &mistakes{strict: config.Strict, logger: config.Logger},
 		queues:    map[string]*Queue{},
 		workers:   map[*Worker]struct{}{},
 	}, nil

@@ -53,6 +53,9 @@ const (
 	ErrHandlerTimeout Code = "handler_timeout" // A handler exceeded its time limit.
 	ErrAbortRequested Code = "abort_requested" // Someone has aborted the handler's message.
 	ErrRolledBack     Code = "rolled_back"     // The work of a claim cannot commit.
+
+	// ErrPartlyCommitted says that the work of a claim has run COMMIT in an earlier attempt, and has not finished.
+	ErrPartlyCommitted Code = "partly_committed"
 )
 
 // Error describes a failed call. If a context has ended the call, [errors.Is] also finds that context's error.

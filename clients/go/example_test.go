@@ -15,7 +15,7 @@ import (
 
 func Example() {
 	ctx := context.Background()
-	client, err := phxqueue.Connect(ctx, phxqueue.Config{URLs: []string{os.Getenv("PHXQUEUE_URL")}})
+	client, err := phxqueue.Connect(ctx, phxqueue.Config{URLs: []string{os.Getenv("PHXQUEUE_URL")}, Strict: true})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -48,7 +48,7 @@ func Example() {
 
 func ExampleError() {
 	ctx := context.Background()
-	client, err := phxqueue.Connect(ctx, phxqueue.Config{URLs: []string{os.Getenv("PHXQUEUE_URL")}})
+	client, err := phxqueue.Connect(ctx, phxqueue.Config{URLs: []string{os.Getenv("PHXQUEUE_URL")}, Strict: true})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -77,21 +77,13 @@ func ExampleMiddleware() {
 	_ = phxqueue.WorkOptions{Middleware: []phxqueue.Middleware{timed}}
 }
 
-func ExampleDelivery_Claim() {
+func ExampleClaimSQL() {
 	var db *sql.DB // Opened with any PostgreSQL driver.
 	_ = phxqueue.Handle(func(ctx context.Context, m *phxqueue.Message[int]) error {
-		tx, err := db.BeginTx(ctx, nil)
-		if err != nil {
-			return err
-		}
-		defer tx.Rollback()
-		err = m.Claim(ctx, phxqueue.SQL(tx), func() error {
+		_, err := phxqueue.ClaimSQL(ctx, db, m, func(tx *sql.Tx) error {
 			_, err := tx.ExecContext(ctx, "update accounts set cents = cents + $1 where id = $2", m.Body, m.Key)
 			return err
-		})
-		if err != nil {
-			return err
-		}
-		return tx.Commit()
+		}, phxqueue.ClaimTxOptions(&sql.TxOptions{Isolation: sql.LevelSerializable}))
+		return err
 	})
 }

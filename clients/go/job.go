@@ -12,7 +12,6 @@ import (
 // job takes one delivery from its receive to its settlement.
 type job struct {
 	*Delivery
-	worker     *Worker
 	ctx        context.Context // The handler's context.
 	receivedAt time.Time
 	notHeld    context.Context // It ends if a hold is confirmed after the receive.
@@ -33,8 +32,9 @@ func (w *Worker) startJobs(deliveries []*Delivery, duration time.Duration, since
 		if d.Kind != "" && d.DedupID != "" {
 			d.DedupID = strings.TrimPrefix(d.DedupID, dedupPrefix(d.Kind))
 		}
+		d.worker = w
 		d.lease = &lease{settler: w.settler, receipt: d.receipt, duration: duration, since: since}
-		j := &job{Delivery: d, worker: w, receivedAt: now, notHeld: notHeld}
+		j := &job{Delivery: d, receivedAt: now, notHeld: notHeld}
 		j.ctx, d.lease.stopHandler = context.WithCancelCause(w.values)
 		if d.isolate {
 			j.reopen = isolation.shut()
@@ -127,9 +127,9 @@ func (j *job) onReturn(failure error) {
 		}
 		return
 	}
-	a, err := j.end()
+	a, failure := j.end(failure)
 	j.lease.stopHandler(nil)
-	if failure = cmp.Or(failure, err); failure == nil {
+	if failure == nil {
 		j.acknowledge(a)
 		return
 	}
@@ -147,7 +147,7 @@ func (j *job) onTimeout() {
 	if j.handling.Swap(false) {
 		defer j.finish()
 		err := newError(ErrHandlerTimeout, "the handler did not finish within %d ms", milliseconds(j.worker.options.Timeout))
-		j.end()
+		j.end(nil)
 		j.lease.stopHandler(err)
 		j.fail(err)
 	}
@@ -159,7 +159,7 @@ func (w *Worker) interruptJobs() {
 	w.mu.Lock()
 	for j := range w.running {
 		if j.handling.Swap(false) {
-			j.end()
+			j.end(nil)
 			j.lease.stopHandler(stoppedError())
 			interrupted = append(interrupted, j)
 		}

@@ -1,6 +1,7 @@
 package phxqueue
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"sync"
@@ -46,7 +47,7 @@ type Delivery struct {
 	// the same in every attempt and after a redrive. With [StableKeys], it also outlasts a restore, and a replay of
 	// the workflow or handler that has sent the message.
 	IdempotencyKey string
-	// InboxID identifies the message in the inbox of [Delivery.Claim].
+	// InboxID identifies the message in the inbox of [ClaimSQL] and [ClaimPgx].
 	InboxID string
 	// Origin is set in a dead-letter queue.
 	Origin *Origin
@@ -58,13 +59,14 @@ type Delivery struct {
 	receipt                                  string
 	isolate, excluded, keepsResult, hasSteps bool
 	lease                                    *lease
+	worker                                   *Worker // It is nil in a unit test, like lease.
 
 	mu          sync.Mutex
 	ended       bool // The handler has returned, or the worker has given the message back.
 	ack         ack
 	followUpErr error
-	claims      map[string]claimState // The last call of each claim, by its name.
-	openClaims  int
+	resultErr   error
+	claims      claimLog
 }
 
 // Origin says where and why a message failed before it moved to a dead-letter queue.
@@ -88,26 +90,35 @@ func (d *Delivery) delivery() *Delivery { return d }
 // [KeepResults], or the message is the child of a workflow.
 //
 // A value that cannot be encoded or exceeds 64 KiB does not repeat the job: its reader gets [ErrResultOmitted].
+// With [Config.Strict], such a value or one that would arrive changed makes a dead letter instead of the ack.
 func (d *Delivery) SetResult(value any) {
 	if !d.keepsResult {
 		return
 	}
-	text, err := encodeJSON(value)
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	text, err := encodeValue(d.mistakes(), "result", value)
+	var result, omitted string
 	switch {
 	case err != nil:
-		d.ack.result, d.ack.resultOmitted = "", "not_encodable"
+		omitted = "not_encodable"
 	case len(text) > maxResultBytes:
-		d.ack.result, d.ack.resultOmitted = "", "too_large"
+		omitted = "too_large"
+		err = invalid("the result has %d bytes, and the limit is 64 KiB: store it elsewhere, and set its address", len(text))
 	default:
-		d.ack.result, d.ack.resultOmitted = strings.ToValidUTF8(string(text), "\uFFFD"), ""
+		result = strings.ToValidUTF8(string(text), "\uFFFD")
 	}
+	if err != nil {
+		err = d.mistakes().refuseOrWarn(omitted, asError(err).Detail)
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.ack.result = result
+	d.ack.resultOmitted = omitted
+	d.resultErr = err
 }
 
 // Progress shows a value of up to 1 KiB of JSON in the message's [Status]. Each call is a request.
 func (d *Delivery) Progress(ctx context.Context, value any) error {
-	text, err := encodeJSON(value)
+	text, err := encodeValue(d.mistakes(), "progress", value)
 	switch {
 	case err != nil:
 		return err
@@ -122,7 +133,7 @@ func (d *Delivery) Progress(ctx context.Context, value any) error {
 // SendOnAck adds a follow-up for this queue to the message that a handler is working on. The follow-up is stored
 // exactly once if this attempt is acknowledged, and otherwise never. An attempt may have 100 follow-ups.
 //
-// It is an error to call it inside [Delivery.Claim]. After any error, the attempt fails even if the handler returns nil.
+// It is an error to call it inside the work of a claim. After any error, the attempt fails even if the handler returns nil.
 func (q *Queue) SendOnAck(handled Received, body any, options ...SendOption) error {
 	out := q.Prepare(body, options...)
 	d := handled.delivery()
@@ -131,8 +142,8 @@ func (q *Queue) SendOnAck(handled Received, body any, options ...SendOption) err
 	switch {
 	case d.ended:
 		return d.endedError()
-	case d.openClaims > 0:
-		d.followUpErr = invalid("a retry would skip a follow-up inside a claim: use SendTx, or call SendOnAck after Claim")
+	case d.claims.open > 0:
+		d.followUpErr = invalid("a retry would skip a follow-up inside a claim: use SendTx, or call SendOnAck after the claim")
 	case out.err != nil:
 		d.followUpErr = out.err
 	case len(d.ack.followUps) == maxFollowUps:
@@ -148,15 +159,18 @@ func (d *Delivery) endedError() error {
 	return newError(ErrLeaseLost, "this attempt of message %s has ended", d.ID)
 }
 
-// end closes the attempt. It returns the ack, or the reason why there must be none.
-func (d *Delivery) end() (ack, error) {
+// end closes the attempt, given the handler's error. It returns the ack, or the reason why there must be none.
+func (d *Delivery) end(failure error) (ack, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.ended = true
-	for _, claim := range d.claims {
-		if claim.err != nil {
-			return ack{}, claim.err
-		}
+	return d.ack, cmp.Or(NonRetryable(d.claims.partlyCommitted), failure, d.claims.failure(), d.followUpErr, NonRetryable(d.resultErr))
+}
+
+// mistakes returns those of the worker's client, or nil in a unit test.
+func (d *Delivery) mistakes() *mistakes {
+	if d.worker == nil {
+		return nil
 	}
-	return d.ack, d.followUpErr
+	return d.worker.queue.client.mistakes
 }

@@ -82,7 +82,7 @@ func (g *Group) Result(ctx context.Context, id string, target any) error {
 		case target != nil && s.ResultOmitted != "":
 			return newError(ErrResultOmitted, "message %s was acknowledged without its result: %s", id, s.ResultOmitted)
 		case target != nil && len(result) > 0:
-			return decodeJSON(result, target)
+			return decodeValue(g.queue.client.mistakes, "result", result, target)
 		default:
 			return nil
 		}

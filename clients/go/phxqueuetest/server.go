@@ -33,6 +33,8 @@ const (
 type Server struct {
 	// URL is the address of the node.
 	URL string
+	// Strict is the [phxqueue.Config] field of the clients that [Server.Connect] returns afterwards.
+	Strict bool
 
 	folder string
 	cmd    *exec.Cmd
@@ -119,7 +121,7 @@ func (s *Server) Close() {
 // Connect returns a client that closes at the end of the test.
 func (s *Server) Connect(t testing.TB) *phxqueue.Client {
 	t.Helper()
-	client, err := phxqueue.Connect(t.Context(), phxqueue.Config{URLs: []string{s.URL}})
+	client, err := phxqueue.Connect(t.Context(), phxqueue.Config{URLs: []string{s.URL}, Strict: s.Strict})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,9 +18,13 @@ func TestServerRunsADelayedMessageAndLeavesNothing(t *testing.T) {
 	var s *Server
 	t.Run("use", func(t *testing.T) {
 		s = Start(t)
+		s.Strict = true
 		q, err := s.Connect(t).CreateQueue(t.Context(), "q")
 		if err != nil {
 			t.Fatal(err)
+		}
+		if _, err := q.Send(t.Context(), "\xff"); err == nil {
+			t.Fatal("the client is not strict")
 		}
 		sent, err := q.Send(t.Context(), 1, phxqueue.WithDelay(time.Hour))
 		if err != nil {

@@ -1,4 +1,4 @@
-/** Three nodes for all tests of a file, and a queue and a database for each test. */
+/** A cluster for all tests of a file, and a queue and a database for each test. */
 import { fileURLToPath } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
 import type pg from 'pg';
@@ -28,8 +28,10 @@ export interface Scene {
   /** Named like `queue`, with the suffix `-other`. */
   readonly other: Queue<string>;
   readonly pool: pg.Pool;
+  /** The URL of the pool's database. */
+  readonly database: string;
   /** Starts a program on `queue`, and waits until it is ready. service/main.go lists the modes. */
-  start(author: Author, mode: string): Promise<Run>;
+  start(author: Author, mode: string, database?: string): Promise<Run>;
   /** The committed rows of `effects` in their order, each as `token author`. */
   effects(): Promise<string[]>;
 }
@@ -37,18 +39,18 @@ export interface Scene {
 let shared: Promise<ServeCluster> | undefined;
 test.after.always(async () => (await shared)?.close());
 
-/** Declares a serial test, which is skipped if the machine lacks one of its programs. */
+/** Declares a serial test, which is skipped if the machine lacks one of its programs. A file's first test sets `nodes`. */
 export function goTest(
   title: string,
   run: (t: ExecutionContext, scene: Scene) => Promise<void>,
-  { needs_python = false, lease_ms = TEST_TIMEOUT_MS } = {},
+  { needs_python = false, lease_ms = TEST_TIMEOUT_MS, nodes = 3 } = {},
 ): void {
   const missing_python = needs_python && !HAS_PYTHON ? 'Python' : undefined;
-  serialPostgresTest(title, async (t) => run(t, await setUp(t, lease_ms)), HAS_GO ? missing_python : 'Go');
+  serialPostgresTest(title, async (t) => run(t, await setUp(t, lease_ms, nodes)), HAS_GO ? missing_python : 'Go');
 }
 
-async function setUp(t: ExecutionContext, leaseMs: number): Promise<Scene> {
-  shared ??= ServeCluster.start({ nodes: 3 });
+async function setUp(t: ExecutionContext, leaseMs: number, nodes: number): Promise<Scene> {
+  shared ??= ServeCluster.start({ nodes });
   const [cluster, database] = await Promise.all([shared, newDatabase()]);
   const client = await open(t, cluster.urls);
   const pool = await installedPool(t, database);
@@ -59,11 +61,12 @@ async function setUp(t: ExecutionContext, leaseMs: number): Promise<Scene> {
     cluster,
     client,
     pool,
+    database,
     queue: client.queue<string>(name),
     other: client.queue<string>(`${name}-other`),
-    async start(author, mode) {
-      const [program, first] = await commandOf(author);
-      const run = new Run(program, [first, cluster.urls.join(), database, name, mode], { input: null });
+    async start(author, mode, url = database) {
+      const [program, first] = await commandOf(author, mode);
+      const run = new Run(program, [first, cluster.urls.join(), url, name, mode], { input: null });
       t.teardown(async () => {
         await kill(run);
         if (!t.passed) t.log(author, run.stdout, run.stderr);
@@ -78,9 +81,10 @@ async function setUp(t: ExecutionContext, leaseMs: number): Promise<Scene> {
   };
 }
 
-async function commandOf(author: Author): Promise<[string, string]> {
-  if (author === 'node') return [process.execPath, fileURLToPath(new URL('workers/inbox.js', import.meta.url))];
-  if (author === 'python') return [PYTHON, 'test/system/go/workers/inbox.py'];
+async function commandOf(author: Author, mode: string): Promise<[string, string]> {
+  const worker = mode === 'script' ? 'workers/script' : 'workers/inbox';
+  if (author === 'node') return [process.execPath, fileURLToPath(new URL(`${worker}.js`, import.meta.url))];
+  if (author === 'python') return [PYTHON, `test/system/go/${worker}.py`];
   return [await buildGo('test/system/go/service'), author];
 }
 

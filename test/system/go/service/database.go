@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	_ "github.com/jackc/pgx/v5/stdlib"
 
@@ -19,6 +20,22 @@ type transaction struct {
 	commit, rollback func() error
 }
 
+func fromSQL(ctx context.Context, tx *sql.Tx) transaction {
+	exec := func(query string, args ...any) error {
+		_, err := tx.ExecContext(ctx, query, args...)
+		return err
+	}
+	return transaction{phxqueue.SQL(tx), exec, tx.Commit, tx.Rollback}
+}
+
+func fromPgx(ctx context.Context, tx pgx.Tx) transaction {
+	exec := func(query string, args ...any) error {
+		_, err := tx.Exec(ctx, query, args...)
+		return err
+	}
+	return transaction{phxqueue.Pgx(tx), exec, func() error { return tx.Commit(ctx) }, func() error { return tx.Rollback(ctx) }}
+}
+
 // openDatabase returns a function that begins a transaction.
 func openDatabase(driver, url string) func(context.Context) (transaction, error) {
 	if driver == "sql" {
@@ -29,11 +46,7 @@ func openDatabase(driver, url string) func(context.Context) (transaction, error)
 			if err != nil {
 				return transaction{}, err
 			}
-			exec := func(query string, args ...any) error {
-				_, err := tx.ExecContext(ctx, query, args...)
-				return err
-			}
-			return transaction{phxqueue.SQL(tx), exec, tx.Commit, tx.Rollback}, nil
+			return fromSQL(ctx, tx), nil
 		}
 	}
 	pool, err := pgxpool.New(context.Background(), url)
@@ -43,11 +56,38 @@ func openDatabase(driver, url string) func(context.Context) (transaction, error)
 		if err != nil {
 			return transaction{}, err
 		}
-		exec := func(query string, args ...any) error {
-			_, err := tx.Exec(ctx, query, args...)
-			return err
+		return fromPgx(ctx, tx), nil
+	}
+}
+
+// claimFunc makes a claim that owns its transaction.
+type claimFunc func(ctx context.Context, m *message, serializable bool, work func(transaction) error) (bool, error)
+
+// openClaims uses a pool of one connection, so that a claim which leaks it stops all later ones.
+func openClaims(driver, url string) claimFunc {
+	if driver == "sql" {
+		db, err := sql.Open("pgx", url)
+		check(err)
+		db.SetMaxOpenConns(1)
+		return func(ctx context.Context, m *message, serializable bool, work func(transaction) error) (bool, error) {
+			var options []phxqueue.ClaimOption
+			if serializable {
+				options = append(options, phxqueue.ClaimTxOptions(&sql.TxOptions{Isolation: sql.LevelSerializable}))
+			}
+			return phxqueue.ClaimSQL(ctx, db, m, func(tx *sql.Tx) error { return work(fromSQL(ctx, tx)) }, options...)
 		}
-		return transaction{phxqueue.Pgx(tx), exec, func() error { return tx.Commit(ctx) }, func() error { return tx.Rollback(ctx) }}, nil
+	}
+	config, err := pgxpool.ParseConfig(url)
+	check(err)
+	config.MaxConns = 1
+	pool, err := pgxpool.NewWithConfig(context.Background(), config)
+	check(err)
+	return func(ctx context.Context, m *message, serializable bool, work func(transaction) error) (bool, error) {
+		var options []phxqueue.ClaimOption
+		if serializable {
+			options = append(options, phxqueue.ClaimTxOptions(pgx.TxOptions{IsoLevel: pgx.Serializable}))
+		}
+		return phxqueue.ClaimPgx(ctx, pool, m, func(tx pgx.Tx) error { return work(fromPgx(ctx, tx)) }, options...)
 	}
 }
 

@@ -1,4 +1,4 @@
-// The Go worker of the tests in ../long: `service DRIVER URLS POSTGRES_URL QUEUE MODE`. It ends with its standard input.
+// The Go worker of the tests in ..: `service DRIVER URLS POSTGRES_URL QUEUE MODE`. It ends with its standard input.
 package main
 
 import (
@@ -18,6 +18,7 @@ type message = phxqueue.Message[string]
 type service struct {
 	driver, mode string
 	begin        func(context.Context) (transaction, error)
+	claim        claimFunc
 	other        *phxqueue.Queue
 	seen         sync.Map // Message ids. The attempt would not show a postponement.
 }
@@ -25,15 +26,19 @@ type service struct {
 func main() {
 	ctx := context.Background()
 	driver, urls, postgresURL, queue, mode := os.Args[1], os.Args[2], os.Args[3], os.Args[4], os.Args[5]
-	client, err := phxqueue.Connect(ctx, phxqueue.Config{URLs: strings.Split(urls, ",")})
+	client, err := phxqueue.Connect(ctx, phxqueue.Config{URLs: strings.Split(urls, ","), Strict: mode == "script"})
 	check(err)
 	s := &service{driver: driver, mode: mode, begin: openDatabase(driver, postgresURL), other: client.Queue(queue + "-other")}
+	if mode == "script" {
+		s.claim = openClaims(driver, postgresURL)
+	}
 	handlers := map[string]func(context.Context, *message) error{
 		"finish":            s.claimOnce,
 		"hang_in_claim":     s.claimOnce,
 		"hang_after_commit": s.claimOnce,
 		"fail_after_commit": s.claimOnce,
 		"mishaps":           s.claimWithMishap,
+		"script":            s.claimScript,
 		"outbox":            s.sendOptions,
 		"abort":             s.abortSends,
 		"child":             child,

@@ -1,0 +1,186 @@
+package phxqueue
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"strings"
+	"time"
+)
+
+const (
+	// cleanupLimit bounds the statements after a failed claim, whose own context may have ended.
+	cleanupLimit = 5 * time.Second
+	// partlyCommittedText is part of the error that phxqueue.claim raises for a row whose work has not finished.
+	partlyCommittedText = "ran COMMIT itself, and has not finished"
+)
+
+// ClaimOption is an option of [ClaimSQL], [ClaimPgx] and [Delivery.Claim].
+type ClaimOption func(*claimOptions)
+
+type claimOptions struct {
+	name      string
+	keepMS    *int64
+	txOptions any
+}
+
+// ClaimName tells two pieces of work for one message apart.
+func ClaimName(name string) ClaimOption { return func(o *claimOptions) { o.name = name } }
+
+// ClaimKeep sets how long the inbox remembers the claim. The default is 14 days.
+func ClaimKeep(d time.Duration) ClaimOption {
+	ms := milliseconds(d)
+	return func(o *claimOptions) { o.keepMS = &ms }
+}
+
+// Claim is the claim for a transaction that the caller opens and commits. Prefer [ClaimSQL] or [ClaimPgx], which do both.
+//
+// Claim records the message in the inbox and runs work, unless an earlier delivery has committed that record. So the
+// writes that work makes in tx take effect once. If Claim returns nil, commit tx, and return the error of the commit.
+//
+// If work fails, or has hidden a failed query or a rollback, Claim rolls tx back and returns an error. The attempt
+// then fails even if the handler returns nil, unless a later call of this claim succeeds. Work must not commit: see
+// [ErrPartlyCommitted].
+//
+// A retry after the commit skips work, so call [Delivery.SetResult] and [Queue.SendOnAck] outside it.
+//
+//	return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+//		return m.Claim(ctx, phxqueue.Pgx(tx), func() error { return book(ctx, tx, m.Body) })
+//	})
+func (d *Delivery) Claim(ctx context.Context, tx Tx, work func() error, options ...ClaimOption) (err error) {
+	c := d.beginClaim(options)
+	err = errUnfinishedClaim // It stays if work panics.
+	defer func() {
+		c.end(tx.handle, err)
+		if err != nil {
+			// A commit would record the message without its work. The rollback fails if tx has ended already.
+			_ = rollBack(ctx, tx)
+		}
+	}()
+	if c.txOptions != nil {
+		return invalid("Delivery.Claim opens no transaction: pass ClaimTxOptions to ClaimSQL or ClaimPgx")
+	}
+	if isNew, err := c.record(ctx, tx); !isNew {
+		return err
+	}
+	if err := cmp.Or(work(), c.interruption()); err != nil {
+		return err
+	}
+	state, err := c.finish(ctx, tx)
+	if err = cmp.Or(err, state.err(), c.interruption()); err == nil {
+		c.setRecorded(true)
+	}
+	return err
+}
+
+// claim is one call of a claim. docs/internals/outbox.md explains its statements.
+type claim struct {
+	claimOptions
+	d *Delivery
+	// marker is in a setting of the transaction for as long as that has the claim, and in the claim's row.
+	marker string
+	txID   string
+	// earlier is the error of the previous call with the same name.
+	earlier error
+}
+
+// claimState says what the work has done to its claim. The values are the results of phxqueue.finish_claim.
+type claimState string
+
+const (
+	claimIntact    claimState = "intact"
+	claimCommitted claimState = "committed"
+)
+
+func (s claimState) err() error {
+	switch s {
+	case claimIntact:
+		return nil
+	case claimCommitted:
+		return newError(ErrRolledBack, "the work of a claim must not commit its transaction")
+	}
+	return newError(ErrRolledBack, "the claim was rolled back during its work")
+}
+
+// call returns the call of an SQL function for this claim. The marker is the fourth parameter.
+func (c *claim) call(function, moreArgs string, keepMS *int64) (string, []any) {
+	args := sqlArgs{values: []any{c.d.Queue, c.d.Group, c.d.InboxID, c.marker}}
+	args.add("name", "text", c.name)
+	args.addNumber("keep_ms", "bigint", keepMS)
+	return "phxqueue." + function + "($1::text, $2::text, $3::text" + moreArgs + args.named.String() + ")", args.values
+}
+
+// record inserts the claim into the inbox, and reports whether it is new.
+func (c *claim) record(ctx context.Context, tx Tx) (isNew bool, err error) {
+	c.marker = rand.Text()
+	call, values := c.call("claim", "", c.keepMS)
+	// CASE makes PostgreSQL set the marker before the function reads it.
+	query := "select case when set_config('phxqueue.marker', $4::text, true) <> '' then " + call + " end, " +
+		"set_config('phxqueue.claims', concat(current_setting('phxqueue.claims', true), $4::text), true), " +
+		"txid_current()::text"
+	err = tx.queryRow(ctx, query, values...).Scan(&isNew, new(string), &c.txID)
+	switch {
+	case err != nil && strings.Contains(err.Error(), partlyCommittedText):
+		return false, c.keep(&c.d.claims.partlyCommitted, newError(ErrPartlyCommitted, "%s is half-finished: %w", c, err))
+	case err != nil:
+		return false, fmt.Errorf("phxqueue: cannot claim message %s: %w", c.d.ID, err)
+	case !isNew && c.setRecorded(true):
+		problem := c.String() + " has already been made in this attempt, so this call would skip its work: " +
+			"give each piece of work its own ClaimName"
+		return false, c.keep(&c.d.claims.refusal, c.d.mistakes().refuseOrWarn("second claim", problem))
+	}
+	return isNew, nil
+}
+
+// finish notes that the work has ended, so that a commit does not mark the claim as unfinished.
+//
+// The usual statement names nothing in the schema. It thus also runs on an older schema, and after SET LOCAL ROLE.
+func (c *claim) finish(ctx context.Context, tx Tx) (claimState, error) {
+	const query = "select coalesce(strpos(current_setting('phxqueue.claims', true), $1::text) > 0, false) " +
+		"and current_setting('phxqueue.marked', true) is distinct from 'on', " +
+		"set_config('phxqueue.finished', concat(current_setting('phxqueue.finished', true), $1::text), true)"
+	var isUsual bool
+	if err := tx.queryRow(ctx, query, c.marker).Scan(&isUsual, new(string)); err != nil {
+		return "", newError(ErrRolledBack, "the transaction has failed or ended during the work of a claim: %w", err)
+	}
+	if isUsual {
+		return claimIntact, nil
+	}
+	var state string
+	call, values := c.call("finish_claim", ", $4::text", nil)
+	if err := tx.queryRow(ctx, "select "+call, values...).Scan(&state); err != nil {
+		return "", newError(ErrRolledBack, "the work of a claim must not commit or roll back its transaction: %w", err)
+	}
+	return claimState(state), nil
+}
+
+// interruption returns the reason why work that has returned nil must not count as finished, if there is one.
+func (c *claim) interruption() error {
+	d := c.d
+	if d.lease != nil {
+		if _, lost := d.lease.state(); lost != nil {
+			return newError(ErrRolledBack, "the lease was lost during the work of a claim: %w", lost)
+		}
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.ended {
+		return newError(ErrRolledBack, "the message was given back during the work of a claim")
+	}
+	return d.followUpErr
+}
+
+// String names the claim in an error.
+func (c *claim) String() string {
+	if c.name == "" {
+		return "the claim of message " + c.d.ID
+	}
+	return fmt.Sprintf("the claim %q of message %s", c.name, c.d.ID)
+}
+
+func rollBack(ctx context.Context, tx Tx) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupLimit)
+	defer cancel()
+	return tx.rollback(ctx)
+}

@@ -1,0 +1,84 @@
+package phxqueue
+
+import "reflect"
+
+// errUnfinishedClaim is the outcome of a claim until its call returns.
+var errUnfinishedClaim error = newError(ErrRolledBack, "the work of a claim has not finished")
+
+// claimLog has what the claims of an attempt mean for its settlement. The mutex of the Delivery guards it.
+type claimLog struct {
+	open int
+	// last has the outcome of each claim's last call, by its name.
+	last map[string]claimOutcome
+	// recorded has the names of the claims that have succeeded, or are committing.
+	recorded map[string]bool
+	// partlyCommitted makes the message a dead letter, whatever its handler returns.
+	partlyCommitted error
+	// refusal is a strict client's error for a second claim of a name. No later call makes up for it.
+	refusal error
+}
+
+// claimOutcome has the error that prevents the ack, and the caller's transaction if the claim is part of one.
+type claimOutcome struct {
+	tx  any
+	err error
+}
+
+func (l *claimLog) failure() error {
+	for _, outcome := range l.last {
+		if outcome.err != nil {
+			return outcome.err
+		}
+	}
+	if l.open > 0 {
+		return errUnfinishedClaim
+	}
+	return l.refusal
+}
+
+// beginClaim prevents the ack until the claim's end is called.
+func (d *Delivery) beginClaim(options []ClaimOption) *claim {
+	c := &claim{d: d}
+	for _, option := range options {
+		option(&c.claimOptions)
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.claims.open++
+	c.earlier = d.claims.last[c.name].err
+	return c
+}
+
+func (c *claim) end(tx any, err error) {
+	c.d.mu.Lock()
+	defer c.d.mu.Unlock()
+	log := &c.d.claims
+	log.open--
+	put(&log.last, c.name, claimOutcome{tx, err})
+	if err == nil || tx == nil || !reflect.ValueOf(tx).Comparable() {
+		return
+	}
+	// The rollback also undoes the transaction's earlier claims.
+	for name, earlier := range log.last {
+		if earlier.tx == tx {
+			log.last[name] = claimOutcome{tx, err}
+		}
+	}
+}
+
+// setRecorded returns the previous value.
+func (c *claim) setRecorded(recorded bool) bool {
+	c.d.mu.Lock()
+	defer c.d.mu.Unlock()
+	previous := c.d.claims.recorded[c.name]
+	put(&c.d.claims.recorded, c.name, recorded)
+	return previous
+}
+
+// keep stores err in a field of the log, and returns it.
+func (c *claim) keep(field *error, err error) error {
+	c.d.mu.Lock()
+	defer c.d.mu.Unlock()
+	*field = err
+	return err
+}
