@@ -1,14 +1,28 @@
 """mypy checks this file, and nothing runs it. Each library's handle must pass without a cast."""
 
+from typing import Generic, TypeVar
+
+import asyncpg
 import psycopg
-from sqlalchemy import Engine
-from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession, async_scoped_session
-from sqlalchemy.orm import Session, scoped_session
+from asyncpg.pool import PoolConnectionProxy
+from psycopg.rows import DictRow
+from psycopg_pool import AsyncConnectionPool, ConnectionPool
+from sqlalchemy import Connection, Engine
+from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession, async_scoped_session, async_sessionmaker
+from sqlalchemy.orm import Session, scoped_session, sessionmaker
 from typing_extensions import assert_type
 
 import phxqueue
 import phxqueue.django
 from phxqueue.postgres import aabort, abort, aclaim, ainstall, asend, asignal, claim, install, send, signal
+
+T = TypeVar("T")
+
+
+class Is(Generic[T]):
+    """Checks the type of a lambda's parameter, for which `assert_type` sees Any. `tx.missing` then rules out Any."""
+
+    def __init__(self, value: T) -> None: ...
 
 
 def blocking(
@@ -20,6 +34,8 @@ def blocking(
         claim(began, message, "name", keep_ms=1_000)
         claim(scoped, message)
         assert_type(claim(session, message, work=session.flush), bool)
+        claim(session, message, work=lambda tx: tx.flush())
+        claim(session, message, work=lambda: None)
         send(session, queue, "text")  # type: ignore[misc]
         abort(session, queue, dedup_id="d", tenant=1, reason="cancelled")
         signal(scoped, "orders", "approved", True, outbox_id="id", id=1)
@@ -30,7 +46,7 @@ def blocking(
         claim(driver, message)
         claim(tx, message)
         send(driver.cursor(), "receipts", {"cents": 1})
-    claim(engine, message)  # type: ignore[arg-type]
+    claim(engine, message)  # type: ignore[call-overload]
     assert_type(phxqueue.django.claim(message), bool)
 
 
@@ -43,10 +59,42 @@ async def awaiting(
         assert_type(await asend(scoped, "receipts", message.body), str)
         await aabort(session, "orders", outbox_id="id")
         await asignal(scoped, "orders", "approved", dedup_id="d")
-        claim(session, message)  # type: ignore[arg-type]
+        claim(session, message)  # type: ignore[call-overload]
     async with engine.begin() as connection:
         await ainstall(connection)
     async with await psycopg.AsyncConnection.connect() as driver, driver.transaction() as tx:
         await aclaim(driver, message)
         await aclaim(tx, message)
         await aclaim(driver.cursor(), message)
+
+
+def owning(engine: Engine, pool: ConnectionPool[psycopg.Connection[DictRow]], m: phxqueue.Message[int]) -> None:
+    def book(session: Session) -> None:
+        send(session, "receipts", 1)
+
+    maker = sessionmaker(engine)
+    assert_type(claim(maker, m, "name", work=book, transaction={"isolation_level": "SERIALIZABLE"}), bool)
+    claim(maker, m, work=lambda tx: (Is[Session](tx), tx.missing))  # type: ignore[attr-defined]
+    claim(engine, m, work=lambda tx: (Is[Connection](tx), tx.missing))  # type: ignore[attr-defined]
+    claim(pool, m, work=lambda tx: (Is[psycopg.Connection[DictRow]](tx), tx.missing))  # type: ignore[attr-defined]
+    claim(engine, m, work=book)  # type: ignore[arg-type]
+    claim(pool, m, work=lambda: None)  # type: ignore[arg-type, misc]
+
+
+async def owning_async(
+    engine: AsyncEngine,
+    pool: AsyncConnectionPool[psycopg.AsyncConnection[DictRow]],
+    native: "asyncpg.Pool[asyncpg.Record]",
+    m: phxqueue.AsyncMessage,
+) -> None:
+    async def book(tx: "PoolConnectionProxy[asyncpg.Record]") -> None:
+        await asend(tx, "receipts", 1)
+        await aabort(tx, "orders", dedup_id="d")
+
+    maker = async_sessionmaker(engine)
+    assert_type(await aclaim(native, m, work=book, transaction={"isolation": "serializable"}), bool)
+    await aclaim(maker, m, work=lambda tx: (Is[AsyncSession](tx), tx.missing))  # type: ignore[attr-defined]
+    await aclaim(engine, m, work=lambda tx: (Is[AsyncConnection](tx), tx.missing))  # type: ignore[attr-defined]
+    await aclaim(pool, m, work=lambda tx: (Is[psycopg.AsyncConnection[DictRow]](tx), tx.missing))  # type: ignore[attr-defined]
+    await aclaim(native, m, work=lambda tx: (Is[PoolConnectionProxy[asyncpg.Record]](tx), tx.missing))  # type: ignore[attr-defined]
+    claim(engine, m, work=lambda tx: None)  # type: ignore[call-overload]

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, Generic, Protocol
 
 from ._bodies import JSON, Body, Codec, for_sending
+from ._claim_outcomes import ClaimOutcomes
 from ._errors import argument_error
 from ._limits import check_name
 from ._session import Session
@@ -100,6 +101,7 @@ class Delivery:
         self._client = queue._client
         self._session = session
         self._lease = lease
+        self._claims = ClaimOutcomes()
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.id} of {self.queue}, key={self.key!r}, attempt={self.attempt}>"

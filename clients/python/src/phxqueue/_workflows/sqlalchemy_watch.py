@@ -1,4 +1,4 @@
-"""Logs the writes that a step leaves in an open transaction of SQLAlchemy 2, through that library's events."""
+"""Finds the writes that a step leaves in an open transaction of SQLAlchemy 2, through that library's events."""
 
 import contextvars
 import functools
@@ -9,11 +9,16 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from .._errors import logger
+from .._delivery import Delivery
+from .._errors import argument_error, logger, mistake
 from .transactions import WRITE
 
 # libpq's state of a connection without a transaction.
 _IDLE = 0
+_PROBLEM = (
+    'step "%s" has returned with uncommitted writes in SQLAlchemy, and would stay recorded after a rollback: '
+    "open and commit the transaction inside the step"
+)
 
 
 @dataclass
@@ -31,12 +36,15 @@ _lock = threading.Lock()
 
 
 class SqlAlchemyWatch:
-    """Encloses the action of a step. It only logs, because the writes may be the handler's, or may commit later.
+    """Encloses the action of a step, and fails it if it leaves writes uncommitted.
+
+    A lenient client only logs them, because the writes may be the handler's, or may commit later.
 
     It is a class because `contextlib.contextmanager` fails with an error that is a frozen dataclass.
     """
 
-    def __init__(self, step: str) -> None:
+    def __init__(self, message: Delivery, step: str) -> None:
+        self._message = message
         self._step = step
         self._used = _Used() if _listen() else None
 
@@ -50,16 +58,20 @@ class SqlAlchemyWatch:
             return
         written = [each for each, savepoints in list(used.transactions.items()) if savepoints]
         if any(map(is_transaction_open, written)) or any(map(_has_changes, list(used.sessions))):
-            _log_once(self._step)
+            self._report()
+
+    def _report(self) -> None:
+        if not self._message._session.is_strict:
+            return _log_once(self._step)
+        error = mistake(argument_error(_PROBLEM % self._step))
+        # A handler that caught the error could acknowledge the message without the writes.
+        self._message._claims.note_fatal_error(error)
+        raise error
 
 
 @functools.lru_cache(maxsize=256)
 def _log_once(step: str) -> None:
-    logger.error(
-        'step "%s" has returned with uncommitted writes in SQLAlchemy, and would stay recorded after a rollback: '
-        "open and commit the transaction inside the step",
-        step,
-    )
+    logger.error(_PROBLEM, step)
 
 
 def is_transaction_open(transaction: Any) -> bool:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from .._errors import PhxQueueError, argument_error, mistake, warn_of_claims, warn_once
+from .._errors import PhxQueueError, argument_error, checking_arguments, mistake, refuse_or_warn, warn_of_claims
 from .._working.lease import Lease
 from .calls import StepCall
 
@@ -18,14 +18,14 @@ WRITE = re.compile(
 )
 
 
-def check_no_transaction(step: str) -> None:
-    """Refuses a step inside `atomic`. A project without the app "phxqueue.django" may be older, and is only warned."""
+def check_no_transaction(step: str, *, is_strict: bool) -> None:
+    """Refuses a step inside `atomic`. A lenient client only warns in a project without the app "phxqueue.django"."""
     if all(is_from_test(block) for each in _connections_in_atomic() for block in each.atomic_blocks):
         return
     problem = "inside transaction.atomic() would stay recorded after a rollback: open the transaction inside the step"
-    if any(app.startswith("phxqueue.django") for app in sys.modules["django.conf"].settings.INSTALLED_APPS):
-        raise mistake(argument_error(f'step "{step}" {problem}'))
-    warn_once(f"a step {problem}")
+    has_app = any(app.startswith("phxqueue.django") for app in sys.modules["django.conf"].settings.INSTALLED_APPS)
+    with checking_arguments():
+        refuse_or_warn(is_strict or has_app, f'step "{step}" {problem}', warning=f"a step {problem}")
 
 
 def check_claims_ended(call: StepCall) -> None:

@@ -14,6 +14,7 @@ from concurrent.futures import Future
 from typing import Any, TypeVar
 
 from .._calls import Awaiting, block_on, wait_on
+from .._claim_outcomes import has_own_transaction
 from .._delivery import Delivery
 from .._errors import (
     PhxQueueError,
@@ -213,7 +214,8 @@ class Workflow:
         """Returns the error that counts for a handler that has raised `error`."""
         if self.refusal is not None and is_mistake(self.refusal) and isinstance(error, Exception):
             return self.refusal
-        if isinstance(error, PhxQueueError) and error.code == "rolled_back" and self.scheduler.has_recorded:
+        is_lost = isinstance(error, PhxQueueError) and error.code == "rolled_back" and not has_own_transaction(error)
+        if is_lost and self.scheduler.has_recorded:
             # A step may have written in the transaction that was left open, and a retry would skip it.
             return mistake(error)
         return (self._cancellation or error) if isinstance(error, asyncio.CancelledError) else error
@@ -354,7 +356,7 @@ class Workflow:
             raise mistake(argument_error(f"{step} cannot follow a claim: give its transaction a step.run of its own"))
         self.journal.check_kind(name, call.kind)
         if call.kind == "run" and not self.is_async and name not in self.journal.finished:
-            check_no_transaction(name)
+            check_no_transaction(name, is_strict=self._lease.is_strict)
         with self.scheduler.lock:
             if name and name in self._names:
                 problem = f'the handler has used the step name "{name}" twice'

@@ -202,6 +202,9 @@ class HandlerCall(CallTimer):
             error, fields = stop_reason, {"reason": to_reason(stop_reason)}
         else:
             members = members_of(error)
+            for held in call:
+                if fatal := held.message._claims.find_fatal_error():
+                    held.lease.choose("nack", {"reason": to_reason(fatal), "dead": True}, fatal)
             # The error of a batch does not say which message is at fault.
             fields = {"reason": to_reason(error), "dead": len(call) == 1 and _is_final(call[0], error)}
             call = _release_bystanders(call, members)

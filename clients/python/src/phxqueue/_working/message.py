@@ -17,7 +17,6 @@ from .. import _limits as limits
 from .._bodies import KIND_HEADER, Body, Codec, MessageOptions, bytes_of, decode_body, encode_forwarded
 from .._calls import Awaiting, Blocking, eager_operation, wait_on
 from .._changed_values import encode_for
-from .._claim_outcomes import ClaimOutcomes
 from .._delivery import Delivery, Host, QueueRef
 from .._error_text import STACK_HEADING, cut_text
 from .._errors import PhxQueueError, argument_error, handler_logger, logger, members_of, mistake, refuse_or_warn
@@ -56,7 +55,6 @@ class BaseMessage(Delivery, Generic[Body]):
         self._codec: Codec[Body] = queue._codec
         self._decoded: tuple[Body] | None = None
         self._aborted: threading.Event | None = None
-        self._claims = ClaimOutcomes()
 
     @property
     def last_attempt(self) -> bool:

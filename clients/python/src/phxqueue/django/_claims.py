@@ -11,10 +11,10 @@ from django.db import connections, transaction
 from .._errors import argument_error
 from .._workflows.transactions import is_from_test
 from .._working.message import BaseMessage
-from ..postgres._claims import begin_claim
+from ..postgres._claims import ClaimWithoutWork
 from ..postgres._legacy.atomic_blocks import watch_atomic
 from ..postgres._statements import Statement
-from ..postgres._work import NO_WORK, WorkClaim
+from ..postgres._work import NO_WORK, Block, WorkClaim
 from ._outbox import open_cursor
 from ._settings import get_settings
 
@@ -23,12 +23,13 @@ def claim(
     message: BaseMessage[Any],
     name: str | None = None,
     *,
-    work: Callable[[], object] = NO_WORK,
+    work: Callable[[], object] | Callable[[Any], object] = NO_WORK,
     keep_ms: int | timedelta | None = None,
 ) -> bool:
     """Calls `work` in an `atomic` block, unless the message is claimed already. Returns whether it did.
 
-    It needs PostgreSQL with the outbox, and takes the arguments of `phxqueue.postgres.claim`.
+    It needs PostgreSQL with the outbox, and takes `name` and `keep_ms` as `phxqueue.postgres.claim` does. If `work`
+    requires an argument, it gets Django's connection.
 
     Deprecated: a call without `work` only records the message in the current `atomic` block, and cannot detect every
     loss of the writes that follow. Pass those writes as `work` instead.
@@ -42,40 +43,40 @@ def claim(
         raise ImproperlyConfigured("claim needs the outbox for its follow-ups: remove PHXQUEUE['OUTBOX']")
     if work is not NO_WORK:
         return WorkClaim(message, name, keep_ms, work).run_blocking(_Atomic(connection))
+    call = ClaimWithoutWork(message, name, keep_ms)
     # The transaction of a `TestCase` must not hide a handler that lacks its own.
     if all(map(is_from_test, connection.atomic_blocks)) and (connection.in_atomic_block or connection.get_autocommit()):
         remedy = f"call claim inside transaction.atomic(using={settings.database!r})"
         raise argument_error(f"in autocommit mode, a claim would commit before its work: {remedy}")
-    return _fetch(connection, begin_claim(message, name, keep_ms)) is not None
+    with call.recording():
+        return call.conclude(_fetch(connection, call.statement) is not None)
 
 
 def _fetch(connection: Any, statement: Statement) -> Any:
     with open_cursor(connection.alias) as cursor:
         cursor.execute(statement.text, statement.values)
-        row = cursor.fetchone()
+        row = cursor.fetchone() if statement.is_select else None
     if row is not None and statement.needs_transaction:
         _watch(connection, statement)
     return row
 
 
-class _Atomic:
+class _Atomic(Block):
     """The block of a claim with `work`. Django refuses the query for the marker if it has decided to roll back."""
 
-    is_async = False
-    on_commit: Callable[[Callable[[], None]], None] | None = None
-
     def __init__(self, connection: Any) -> None:
-        self._connection = connection
+        self.tx = connection
+        self.is_older_form = connection.in_atomic_block
 
     async def begin(self, stack: contextlib.AsyncExitStack) -> bool:
-        is_open: bool = self._connection.in_atomic_block
-        if not is_open and not self._connection.get_autocommit():
+        is_open: bool = self.tx.in_atomic_block
+        if not is_open and not self.tx.get_autocommit():
             raise argument_error("without autocommit, Django would not commit the claim: turn autocommit on")
-        stack.enter_context(transaction.atomic(using=self._connection.alias))
+        stack.enter_context(transaction.atomic(using=self.tx.alias))
         return is_open
 
     async def fetch(self, statement: Statement) -> Any:
-        return _fetch(self._connection, statement)
+        return _fetch(self.tx, statement)
 
 
 def _watch(connection: Any, claim: Statement) -> None:

@@ -1,33 +1,98 @@
-"""The arguments of the SQL function `phxqueue.claim`. They equal those of the Node.js SDK, which shares the rows."""
+"""What the claims with and without `work` share.
 
+The arguments of the SQL function `phxqueue.claim` equal those of the Node.js SDK, which shares the rows.
+"""
+
+import contextlib
 import functools
-import itertools
 import json
+import re
+import secrets
+from collections.abc import Generator
 from typing import Any
 
-from .._errors import PhxQueueError, argument_error, mistake
+from .._claim_outcomes import ClaimOutcome
+from .._errors import PhxQueueError, argument_error, mistake, refuse_or_warn
 from .._identity import step_inbox_id
 from .._options import read_integer
 from .._workflows.workflow import last_claimed
 from .._working.message import BaseMessage
-from ._statements import ADD_MARKER, IN_TEST, Statement
+from ._statements import ADD_MARKER, IN_TEST, Statement, sqlstate_of
 
 _KEEP_MS_MAX = 3_660 * 24 * 3_600_000
 _NAME_BYTES_MAX = 256
 _CLAIM = "phxqueue.claim(%(queue)s, %(group)s, %(inbox_id)s, %(name)s, %(keep_ms)s, %(step)s)"
-_WITH_WORK = f"select {IN_TEST}, {ADD_MARKER} as markers where {_CLAIM}"
+# CASE sets the marker before the function reads it.
+_MARKED_CLAIM = f"case when set_config('phxqueue.marker', %(marker)s, true) is not null then {_CLAIM} end"
+_WITH_WORK = f"select {IN_TEST}, {ADD_MARKER} as markers, txid_current() where {_MARKED_CLAIM}"
 _WITHOUT_WORK = f"select {IN_TEST}, length({ADD_MARKER}) where {_CLAIM}"
-_numbers = itertools.count()
+_MARKER_BYTES = 12
+# The SQLSTATE and the text with which the function refuses the row of an unfinished claim.
+_UNFINISHED_CODE = "55000"
+_UNFINISHED_TEXT = re.compile(r"phxqueue\.claim: (an earlier handler of this message ran COMMIT itself.*)")
 
 
-def begin_claim(message: BaseMessage[Any], name: str | None, keep_ms: object, *, has_work: bool = False) -> Statement:
+class Claim:
+    """One call of `claim`. `WorkClaim` explains the terms."""
+
+    def __init__(self, message: BaseMessage[Any], name: str | None, keep_ms: object, *, has_work: bool) -> None:
+        self.statement = _begin_claim(message, name, keep_ms, has_work=has_work)
+        self._message = message
+        self._is_strict = message._session.is_strict
+        workflow = message._workflow
+        self._step = workflow.note_claim() if workflow is not None and workflow.current_step is not None else None
+        self._outcomes = message._claims if self._step is None else self._step.claims
+        self._outcome = self._outcomes.setdefault(name or "", ClaimOutcome())
+
+    @contextlib.contextmanager
+    def recording(self) -> Generator[None]:
+        """Encloses the claim's statement. If that finds an unfinished claim, the message becomes a dead letter."""
+        try:
+            yield
+        except Exception as cause:
+            found = _UNFINISHED_TEXT.search(str(cause)) if sqlstate_of(cause) == _UNFINISHED_CODE else None
+            if found is None:
+                raise
+            problem = f"{self.statement.label} has committed half-way: {found[1]}"
+            error = mistake(PhxQueueError("partly_committed", problem))
+            self._message._claims.note_fatal_error(self._fail(error))
+            raise error from cause
+
+    def conclude(self, is_new: bool) -> bool:
+        """Returns the call's answer, unless the row that it has found stands for another call's work."""
+        if not is_new and self._outcome.has_returned:
+            problem = f"{self.statement.label} is called again, and skips its work"
+            try:
+                refuse_or_warn(self._is_strict, f"{problem}: give each claim its own name", once=False)
+            except PhxQueueError as error:
+                self._fail(error)
+                raise
+        self._outcome.has_returned = True
+        return is_new
+
+    def _fail(self, error: PhxQueueError) -> PhxQueueError:
+        """Stores an error in the outcome, and returns it."""
+        self._outcome.error = error
+        return error
+
+
+class ClaimWithoutWork(Claim):
+    """One call of the deprecated form, which a strict client refuses."""
+
+    def __init__(self, message: BaseMessage[Any], name: str | None, keep_ms: object) -> None:
+        super().__init__(message, name, keep_ms, has_work=False)
+        if self._is_strict:
+            raise self._fail(argument_error(f"{self.statement.label} has no work: pass its writes as work"))
+
+
+def _begin_claim(message: BaseMessage[Any], name: str | None, keep_ms: object, *, has_work: bool) -> Statement:
     """Checks the arguments of a claim, notes it in the message, and returns its statement."""
     if not isinstance(message, BaseMessage):
         raise argument_error(f"claim needs a message that a worker or receive has delivered, not {message!r}")
     if name is not None and (not isinstance(name, str) or "\0" in name or len(name.encode()) > _NAME_BYTES_MAX):
         raise argument_error(f"the name of a claim must be a text of up to {_NAME_BYTES_MAX} bytes, not {name!r}")
     lease = message._lease
-    marker = f"<{next(_numbers)}>"
+    marker = f"<{secrets.token_hex(_MARKER_BYTES)}>"
     step = _find_step(message, name)
     values: dict[str, object] = {
         "queue": message.queue,

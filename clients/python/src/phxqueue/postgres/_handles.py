@@ -1,4 +1,4 @@
-"""Runs a statement on a handle of psycopg or SQLAlchemy. It knows their classes by name, and so needs neither."""
+"""Runs a statement on a handle of psycopg, asyncpg or SQLAlchemy. It knows their classes by name, and imports none."""
 
 import contextlib
 import functools
@@ -29,10 +29,17 @@ class _HasAsyncConnection(Protocol):
     def connection(self) -> _AsyncCommits: ...
 
 
+class _AsyncpgConnection(Protocol):
+    def is_in_transaction(self) -> bool: ...
+
+
 Transaction = _Commits | _HasConnection
 """A connection, cursor or transaction of psycopg, or a connection, session or transaction of SQLAlchemy."""
-AsyncTransaction = _AsyncCommits | _HasAsyncConnection
-"""The asyncio form of a `Transaction`."""
+AsyncTransaction = _AsyncCommits | _HasAsyncConnection | _AsyncpgConnection
+"""The asyncio form of a `Transaction`, or a connection of asyncpg."""
+
+ASYNCPG_CONNECTIONS = ("asyncpg.Connection", "asyncpg.PoolConnectionProxy")
+_ASYNC_OWNERS = ("sqlalchemy.AsyncSession", "sqlalchemy.AsyncConnection", "psycopg.AsyncConnection")
 
 # libpq's state of a connection without a transaction.
 IDLE = 0
@@ -65,6 +72,8 @@ async def afetch(tx: Any, statement: Statement) -> Any:
             return await tx.run_sync(_fetch_in_session, statement)
         if is_a(tx, "sqlalchemy.AsyncConnection"):
             return await tx.run_sync(_fetch_in_sqlalchemy, statement)
+        if is_a(tx, *ASYNCPG_CONNECTIONS):
+            return await _fetch_in_asyncpg(tx, statement)
         _check_transaction(tx, statement.needs_transaction)
         async with tx.cursor(row_factory=_tuples) as cursor:
             await cursor.execute(statement.text, statement.values)
@@ -72,6 +81,16 @@ async def afetch(tx: Any, statement: Statement) -> Any:
         if statement.needs_transaction:
             _note_claim(statement, row, watch_psycopg(tx, statement, _must_commit(row)))
         return row
+
+
+async def _fetch_in_asyncpg(connection: Any, statement: Statement) -> Any:
+    if statement.values is None and not statement.is_select:
+        # Just this method takes several statements.
+        await connection.execute(statement.text)
+        return None
+    values = {name: value for name, value in (statement.values or {}).items() if f"%({name})s" in statement.text}
+    text = statement.text % {name: f"${number}" for number, name in enumerate(values, 1)}
+    return await connection.fetchrow(text, *values.values())
 
 
 def _fetch_in_session(session: Any, statement: Statement) -> Any:
@@ -118,7 +137,7 @@ def find_owner(tx: Any, *, is_async: bool) -> Any:
     """Returns the session or the connection of a handle, or refuses the handle."""
     tx = _unwrap(tx)
     if is_async:
-        if not is_a(tx, "sqlalchemy.AsyncSession", "sqlalchemy.AsyncConnection", "psycopg.AsyncConnection"):
+        if not is_a(tx, *_ASYNC_OWNERS, *ASYNCPG_CONNECTIONS):
             raise _handle_error(tx, "an async", "for a blocking one, call claim, send, abort, signal or install")
     elif not is_a(tx, "sqlalchemy.Session", "sqlalchemy.Connection", "psycopg.Connection", "psycopg2.connection"):
         raise _handle_error(tx, "a blocking", "for asyncio, await aclaim, asend, aabort, asignal or ainstall")

@@ -23,6 +23,22 @@ ADD_MARKER = f"set_config('phxqueue.claims', concat({_MARKERS}, ' ', cast(%(mark
 FIND_MARKER = f"select {IN_TEST} where strpos({_MARKERS}, %(marker)s) > 0"
 """Returns a row unless the claim's transaction has ended, or has been rolled back to an earlier savepoint."""
 
+_FINISHED = "concat(current_setting('phxqueue.finished', true), cast(%(marker)s as text))"
+END_WORK = (
+    f"select {IN_TEST}, current_setting('phxqueue.marked', true) = 'on' as is_marked, "
+    f"length(set_config('phxqueue.finished', {_FINISHED}, true)) where strpos({_MARKERS}, %(marker)s) > 0"
+)
+"""Like `FIND_MARKER`, but also notes that the claim's work has ended. It needs no right on the schema."""
+
+FINISH_CLAIM = "select phxqueue.finish_claim(%(queue)s, %(group)s, %(inbox_id)s, %(marker)s, %(name)s, %(step)s)"
+"""Removes the mark of an unfinished claim, and returns `intact`, `committed` or `rolled_back`."""
+
+FIND_UNCOMMITTED = (
+    "select 1 where txid_status(cast(%(txid)s as bigint)) = 'aborted' "
+    "or txid_current_if_assigned() = cast(%(txid)s as bigint)"
+)
+"""Returns a row if a transaction has been rolled back, or is still the current one."""
+
 
 @dataclass(frozen=True)
 class Statement:

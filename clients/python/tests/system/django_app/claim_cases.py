@@ -6,7 +6,7 @@ import pytest
 from claim_handles import inside, open_handle
 from django.db import transaction
 from flows import done
-from support import TIMEOUT_S, status, until
+from support import PATIENT, TIMEOUT_S, status, until
 
 from phxqueue import PhxQueueError
 
@@ -47,16 +47,21 @@ def block_if(db, in_block):
 
 
 class Cases:
+    open = staticmethod(open_handle)
+
     @pytest.fixture
     def run(self, admin, flow, library):
-        """Returns a function that handles a message until it is acknowledged, and returns the booked texts."""
+        """Returns a function that handles a message until it has ended, and returns the booked texts.
 
-        def run(handler):
+        The message must be acknowledged, unless `dead_with` is the code of its dead letter.
+        """
+
+        def run(handler, dead_with=None):
             async def handle(message):
                 run.deliveries += 1
                 number = run.deliveries
                 try:
-                    async with open_handle(library) as db:
+                    async with self.open(library) as db:
                         db.is_first = number == 1
                         db.book = lambda: done(db.add(f"delivery {number}"))
                         await handler(db, message)
@@ -68,13 +73,19 @@ class Cases:
             until(lambda: status(flow.queue, flow.sent)["state"] in ("settled", "dead"))
             until(lambda: len(ended) == run.deliveries)
             flow.close()
-            assert flow.dead_letters == []
+            assert [getattr(each, "code", each) for each in flow.dead_letters] == [dead_with] * bool(dead_with)
             return [text for (text,) in admin.execute("select text from project_entry order by 1")]
 
         # Each test's queue has the same name.
         admin.execute("delete from phxqueue.inbox")
         run.deliveries = 0
         return run
+
+
+class Strict(Cases):
+    @pytest.fixture(autouse=True)
+    def strict(self, monkeypatch):
+        monkeypatch.setitem(PATIENT, "strict", True)
 
 
 class WithWork(Cases):
@@ -191,6 +202,103 @@ class WithWork(Cases):
                 assert await db.claim(message, lambda: db.add("repeated"), "repeated")
 
         assert (run(handle), flow.errors) == (["delivery 1", "inner", "repeated", "savepoint"], [])
+
+
+class WithCommitInWork(Cases):
+    @both_places
+    def test_a_commit_and_an_error_make_a_dead_letter(self, run, in_block):
+        async def handle(db, message):
+            async def work():
+                await done(db.insert("debit"))
+                await done(db.sql("commit"))
+                raise LookupError
+
+            async with block_if(db, in_block):
+                await db.claim(message, work)
+
+        assert (run(handle, "partly_committed"), run.deliveries) == (["debit"], 2)
+
+    @both_places
+    def test_a_commit_and_further_writes_book_once(self, run, flow, in_block):
+        async def handle(db, message):
+            async def work():
+                await done(db.insert("debit"))
+                await done(db.sql("commit"))
+                await done(db.add("credit"))
+
+            async with block_if(db, in_block):
+                await db.claim(message, work)
+
+        assert (run(handle), len(flow.errors)) == (["credit", "debit"], 1)
+
+    @both_places
+    def test_a_helper_that_commits_as_its_last_act_books_once(self, run, flow, library, in_block):
+        if library in ("django", "psycopg", "psycopg-async"):
+            pytest.skip("the library refuses a commit inside a block")
+
+        async def handle(db, message):
+            async def work():
+                await db.book()
+                await done(db.tx.commit())
+
+            async with block_if(db, in_block):
+                await db.claim(message, work)
+
+        assert (run(handle), [error.code for error in flow.errors]) == (["delivery 1"], ["rolled_back"])
+
+    @pytest.mark.parametrize("place", ["before", "inside"])
+    def test_immediate_constraints_leave_no_mark(self, run, flow, place):
+        async def handle(db, message):
+            async def work():
+                await db.book()
+                if place == "inside":
+                    await done(db.sql("set constraints all immediate"))
+
+            async with inside(db.block()):
+                if place == "before":
+                    await done(db.sql("set constraints all immediate"))
+                await db.claim(message, work)
+            if db.is_first:
+                await done(message.release())
+
+        assert (run(handle), flow.errors, run.deliveries) == (["delivery 1"], [], 2)
+
+
+class WithStrictClient(Strict):
+    @both_places
+    def test_a_commit_through_sqlalchemy_is_refused(self, run, flow, library, in_block):
+        if "sqlalchemy" not in library:
+            pytest.skip("just SQLAlchemy announces a commit")
+
+        async def handle(db, message):
+            async def work():
+                await db.book()
+                if db.is_first:
+                    await done(db.tx.commit())
+
+            with suppress(PhxQueueError):
+                async with block_if(db, in_block):
+                    await db.claim(message, work)
+
+        assert (run(handle), [error.code for error in flow.errors]) == (["delivery 2"], ["invalid_argument"])
+
+    @both_places
+    def test_a_caught_error_of_the_work_is_acknowledged(self, run, flow, in_block):
+        async def handle(db, message):
+            async with block_if(db, in_block):
+                with pytest.raises(Exception, match="not-null"):
+                    await db.claim(message, lambda: db.add(None))
+                await db.claim(message, db.book, "declined")
+
+        assert (run(handle), flow.errors) == (["delivery 1"], [])
+
+    def test_a_claim_without_work_fails_the_attempt_and_stores_nothing(self, run, flow):
+        async def handle(db, message):
+            async with inside(db.block()):
+                with suppress(PhxQueueError):
+                    await (done(db.raw_claim(message)) if db.is_first else db.claim(message, db.book))
+
+        assert (run(handle), [error.code for error in flow.errors]) == (["delivery 2"], ["invalid_argument"])
 
 
 class WithCommitChecks(Cases):

@@ -56,7 +56,7 @@ async def _psycopg2(_):
 
 
 @functools.cache
-def _entry_class():
+def entry_class():
     from sqlalchemy import Column, Integer, Text, orm
 
     class Entry(orm.declarative_base()):
@@ -75,10 +75,10 @@ async def _sqlalchemy(driver, has_session, is_async):
     tx = (AsyncSession if is_async else orm.Session)(engine) if has_session else await done(engine.connect())
     db = _handle(tx, is_async, sql=lambda sql: tx.execute(text(sql)), block=tx.begin, savepoint=tx.begin_nested)
     if has_session:
-        db.add = lambda value: tx.add(_entry_class()(text=value))
+        db.add = lambda value: tx.add(entry_class()(text=value))
         db.insert = lambda value: db.add(value) or tx.flush()
     else:
-        db.insert = db.add = lambda value: tx.execute(insert(_entry_class()).values(text=value))
+        db.insert = db.add = lambda value: tx.execute(insert(entry_class()).values(text=value))
     return db
 
 
@@ -102,6 +102,7 @@ HANDLES = {
     "psycopg": _psycopg,
     "psycopg2": _psycopg2,
     "sqlalchemy-connection": functools.partial(_sqlalchemy, "psycopg", False),
+    "sqlalchemy-session": functools.partial(_sqlalchemy, "psycopg", True),
     "sqlalchemy-session-psycopg2": functools.partial(_sqlalchemy, "psycopg2", True),
     "sqlalchemy-async-connection": functools.partial(_sqlalchemy, "psycopg", False),
     "sqlalchemy-async-session-asyncpg": functools.partial(_sqlalchemy, "asyncpg", True),
@@ -132,21 +133,28 @@ async def open_handle(library):
         await done(db.close())
 
 
-async def _die_in_work(library, message):
+async def _die_in_work(open_db, library, message, statements):
     async def work():
         await done(db.insert("killed"))
+        for sql in statements:
+            await done(db.sql(sql))
         os.kill(os.getpid(), signal.SIGKILL)
 
-    async with open_handle(library) as db:
+    async with open_db(library) as db:
         await db.claim(message, work)
 
 
-if __name__ == "__main__":
-    library, url, name = sys.argv[1:]
+def die_in_work(open_db):
+    """The program. Its further arguments are the statements that the work runs before it dies."""
+    library, url, name, *statements = sys.argv[1:]
     if library == "django":
         import django
 
         django.setup()
     queue = phxqueue.connect(url, **PATIENT).queue(name)
     [message] = until(lambda: queue.receive(wait_ms=1_000, lease_ms=1_000))
-    (asyncio.run if "async" in library else _finish)(_die_in_work(library, message))
+    (asyncio.run if "async" in library else _finish)(_die_in_work(open_db, library, message, statements))
+
+
+if __name__ == "__main__":
+    die_in_work(open_handle)

@@ -4,9 +4,10 @@ from contextlib import suppress
 
 import psycopg
 import pytest
-from claim_cases import WithCommitChecks, WithWork
+from claim_cases import WithCommitChecks, WithCommitInWork, WithStrictClient, WithWork
 from claim_handles import INSERT
 from django.db import transaction
+from own_claim_cases import OwnTransaction, Pools
 from support import attempts_of, until
 
 import phxqueue.django
@@ -22,6 +23,26 @@ class TestWithWork(WithWork):
 
 @pytest.mark.parametrize("library", ["psycopg-async"])
 class TestWithCommitChecks(WithCommitChecks):
+    pass
+
+
+@pytest.mark.parametrize("library", ["sqlalchemy-session"])
+class TestWithCommitInWork(WithCommitInWork):
+    pass
+
+
+@pytest.mark.parametrize("library", ["sqlalchemy-session"])
+class TestWithStrictClient(WithStrictClient):
+    pass
+
+
+@pytest.mark.parametrize("library", ["sqlalchemy-sessionmaker"])
+class TestWithOwnTransaction(OwnTransaction):
+    pass
+
+
+@pytest.mark.parametrize("library", ["sqlalchemy-sessionmaker"])
+class TestWithPools(Pools):
     pass
 
 

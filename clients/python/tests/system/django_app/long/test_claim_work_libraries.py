@@ -6,8 +6,10 @@ import subprocess
 import sys
 
 import pytest
-from claim_cases import Cases, WithCommitChecks, WithWork
+from claim_cases import Cases, WithCommitChecks, WithCommitInWork, WithStrictClient, WithWork
+from claim_databases import DATABASES
 from claim_handles import HANDLES, INSERT
+from own_claim_cases import OwnCases, OwnTransaction, Pools
 from support import ROOT, TIMEOUT_S
 
 from phxqueue.postgres import claim
@@ -25,6 +27,24 @@ class TestWithWork(WithWork):
 
 
 class TestWithCommitChecks(WithCommitChecks):
+    pass
+
+
+class TestWithCommitInWork(WithCommitInWork):
+    pass
+
+
+class TestWithStrictClient(WithStrictClient):
+    pass
+
+
+@pytest.mark.parametrize("library", DATABASES)
+class TestWithOwnTransaction(OwnTransaction):
+    pass
+
+
+@pytest.mark.parametrize("library", [name for name in DATABASES if name != "django"])
+class TestWithPools(Pools):
     pass
 
 
@@ -48,12 +68,33 @@ class TestWithConnections(Cases):
         assert (run(handle), flow.errors) == (["booked"], [])
 
 
-class TestKills(Cases):
-    def test_a_kill_in_work_books_once(self, run, flow, start, library):
-        flow.sent = flow.queue.send("order")
-        worker = start("claim_handles.py", library, flow.url, flow.queue.name, PYTHONPATH=os.pathsep.join(sys.path))
-        assert worker.wait(TIMEOUT_S) == -signal.SIGKILL
+class Kills(Cases):
+    @pytest.fixture
+    def kill(self, flow, start, library):
+        def kill(*statements):
+            flow.sent = flow.queue.send("order")
+            arguments = (library, flow.url, flow.queue.name, *statements)
+            worker = start(self.program, *arguments, PYTHONPATH=os.pathsep.join(sys.path))
+            assert worker.wait(TIMEOUT_S) == -signal.SIGKILL
+
+        return kill
+
+    def test_a_kill_in_work_books_once(self, run, kill):
+        kill()
         assert run(lambda db, message: db.claim(message, db.book)) == ["delivery 1"]
+
+    def test_a_kill_after_a_commit_in_work_makes_a_dead_letter(self, run, kill):
+        kill("commit")
+        assert run(lambda db, message: db.claim(message, db.book), "partly_committed") == ["killed"]
+
+
+class TestKills(Kills):
+    program = "claim_handles.py"
+
+
+@pytest.mark.parametrize("library", [name for name in DATABASES if name != "django"])
+class TestKillsInOwnTransaction(Kills, OwnCases):
+    program = "claim_databases.py"
 
 
 @pytest.mark.parametrize(

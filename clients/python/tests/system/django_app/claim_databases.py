@@ -1,0 +1,106 @@
+"""Gives each pool, engine and sessionmaker one interface. As a program, it dies inside the work of a claim."""
+
+import functools
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+
+import psycopg
+from claim_handles import INSERT, die_in_work, entry_class
+from flows import _finish, done
+from support import TIMEOUT_S
+
+from phxqueue import postgres
+
+# Each pool has one connection, so a later claim finds whatever an earlier one has left behind.
+
+
+async def _psycopg(db, is_async):
+    from psycopg_pool import AsyncConnectionPool, ConnectionPool
+
+    db.pool = (AsyncConnectionPool if is_async else ConnectionPool)("", min_size=1, open=False, timeout=TIMEOUT_S)
+    await done(db.pool.open())
+    db.close = db.pool.close
+    db.sql = lambda sql: db.tx.execute(sql)
+    db.insert = db.add = lambda text: db.tx.execute(INSERT, [text])
+    db.serializable = {"isolation_level": psycopg.IsolationLevel.SERIALIZABLE}
+
+
+async def _asyncpg(db, _):
+    import asyncpg
+
+    db.pool = await asyncpg.create_pool(min_size=1, max_size=1)
+    db.close = db.pool.close
+    db.sql = lambda sql: db.tx.execute(sql)
+    db.insert = db.add = lambda text: db.tx.execute(INSERT % "$1", text)
+    db.serializable = {"isolation": "serializable"}
+
+
+async def _sqlalchemy(driver, has_session, db, is_async):
+    from sqlalchemy import create_engine, insert, orm, text
+    from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+
+    options = {"pool_size": 1, "max_overflow": 0, "pool_timeout": TIMEOUT_S}
+    engine = (create_async_engine if is_async else create_engine)(f"postgresql+{driver}://", **options)
+    db.pool = (async_sessionmaker if is_async else orm.sessionmaker)(engine) if has_session else engine
+    db.close = engine.dispose
+    db.sql = lambda sql: db.tx.execute(text(sql))
+    db.insert = lambda value: db.tx.execute(insert(entry_class()).values(text=value))
+    db.add = (lambda value: db.tx.add(entry_class()(text=value))) if has_session else db.insert
+    db.serializable = {"isolation_level": "SERIALIZABLE"}
+
+
+async def _django(db, _):
+    from django.db import connection
+    from project.models import Entry
+
+    import phxqueue.django
+
+    def claim(message, name, *, work, transaction=None):
+        if transaction:
+            db.sql("set default_transaction_isolation = serializable")
+        return phxqueue.django.claim(message, name, work=work)
+
+    db.raw_claim = claim
+    db.close = connection.close
+    db.sql = lambda sql: connection.cursor().execute(sql)
+    db.insert = db.add = lambda text: Entry.objects.create(text=text)
+    db.serializable = True
+
+
+DATABASES = {
+    "django": _django,
+    "psycopg-pool": _psycopg,
+    "psycopg-async-pool": _psycopg,
+    "asyncpg-pool": _asyncpg,
+    "sqlalchemy-engine-psycopg2": functools.partial(_sqlalchemy, "psycopg2", False),
+    "sqlalchemy-sessionmaker": functools.partial(_sqlalchemy, "psycopg", True),
+    "sqlalchemy-async-engine": functools.partial(_sqlalchemy, "psycopg", False),
+    "sqlalchemy-async-sessionmaker-asyncpg": functools.partial(_sqlalchemy, "asyncpg", True),
+}
+
+
+@asynccontextmanager
+async def open_database(library):
+    """Like `open_handle`, for the claim that owns its transaction. `tx` is what the latest work has got."""
+    is_async = "async" in library
+    db = SimpleNamespace()
+    db.raw_claim = lambda *args, **options: (postgres.aclaim if is_async else postgres.claim)(db.pool, *args, **options)
+    db.adapt = lambda function: function if is_async else lambda: _finish(done(function()))
+
+    def claim(message, work, name=None, **options):
+        def call(tx):
+            db.tx = tx
+            return db.adapt(work)()
+
+        return done(db.raw_claim(message, name, work=call, **options))
+
+    db.claim = claim
+    await DATABASES[library](db, is_async)
+    try:
+        yield db
+    finally:
+        await done(db.close())
+
+
+if __name__ == "__main__":
+    die_in_work(open_database)
