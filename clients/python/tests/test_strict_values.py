@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from pydantic import AliasPath, BaseModel, Field, SecretStr, field_serializer
-from support import TIMEOUT_MS, status, stored
+from support import status, stored, until_state
 
 import phxqueue
 from phxqueue._errors import warn_once
@@ -133,7 +133,8 @@ def test_each_call_refuses_a_changed_value_and_stores_nothing(strict_client, que
     [message] = queue.receive(wait_ms=10_000)
     assert "would lose an entry" in refusal_of(call, queue, message)
     assert not {"progress", "signals", "steps"} & {name for name, value in status(queue, sent).items() if value}
-    message.ack()
+    # An invalid call of a step also prevents the ack.
+    (message.ack if message._workflow is None else message.release)()
     assert (queue.info()["sent"], queue.schedules()) == (1, [])
 
 
@@ -144,10 +145,20 @@ def test_a_value_without_room_for_its_unset_fields_is_refused_or_else_logged(cli
     assert "will arrive as set" in caplog.text
 
 
-def test_a_changed_result_is_omitted_so_that_its_job_runs_once(strict_client, queue):
-    errors, sent = [], queue.send("order")
-    worker = strict_client.queue(queue.name).work(lambda _: EQUAL_KEYS, on_error=lambda error, _: errors.append(error))
-    with pytest.raises(phxqueue.PhxQueueError, match="result_omitted"):
-        queue.result(sent.id, timeout_ms=TIMEOUT_MS)
+@pytest.mark.parametrize(
+    ("result", "text"),
+    [(EQUAL_KEYS, "would lose an entry"), ({1}, "cannot be encoded"), ("x" * 70_000, "exceeds")],
+    ids=["changed", "not JSON", "too large"],
+)
+def test_a_result_that_cannot_be_stored_makes_a_dead_letter_at_once(strict_client, queue, result, text):
+    strict, sent = strict_client.queue(queue.name), queue.send("order")
+    [message] = strict.receive(wait_ms=10_000)
+    assert text in refusal_of(message.ack, result)
+    message.release()
+    worker = strict.work(lambda _: result, on_error=lambda *_: None)
+    found = until_state(queue, sent, "dead")
     worker.close()
-    assert (status(queue, sent)["attempts"], ["would lose an entry" in str(each) for each in errors]) == (1, [True])
+    assert (found["attempts"], text in found["errors"][-1]["reason"]) == (1, True)
+    sent = queue.send("order")
+    queue.receive(wait_ms=10_000)[0].ack(result)
+    assert status(queue, sent)["outcome"] == "acknowledged"

@@ -96,6 +96,37 @@ def test_a_changed_value_of_a_step_makes_a_dead_letter(strict_flow, form, retry,
     ]
 
 
+@pytest.mark.parametrize(
+    "invalid",
+    [
+        lambda step: step.run("charge", print, retries=3),
+        lambda step: step.sleep("pause", "soon"),
+        lambda step: step.run("book", print),
+    ],
+    ids=["unknown option", "invalid argument", "name used twice"],
+)
+def test_a_caught_invalid_call_makes_a_dead_letter_only_in_a_strict_worker(flow, strict_flow, invalid):
+    def handler(message):
+        message.step.run("book", lambda: None)
+        for call in (invalid, lambda step: step.run("ship", lambda: None)):
+            with contextlib.suppress(TypeError, phxqueue.PhxQueueError):
+                call(message.step)
+
+    found = strict_flow.run(handler, "blocking")
+    assert (found["state"], entries(found)) == ("dead", ["run book"])
+    assert flow.run(handler, "blocking")["outcome"] == "acknowledged"
+
+
+def test_a_strict_handler_may_catch_a_signal_that_does_not_match_its_schema(strict_flow):
+    def handler(message):
+        with contextlib.suppress(phxqueue.PhxQueueError):
+            message.step.wait_for("paid", schema=int)
+
+    strict_flow.run(handler, "blocking")
+    strict_flow.queue.signal(strict_flow.sent.id, "paid", "much")
+    assert strict_flow.settle()["outcome"] == "acknowledged"
+
+
 def test_a_follow_up_from_the_thread_of_a_step_makes_a_dead_letter(flow, strict_flow):
     def handler(message):
         def send():

@@ -96,7 +96,7 @@ class Action:
         except PhxQueueError as error:
             if is_strict_refusal(error):
                 # Each retry would repeat the action, and then fail again.
-                self.workflow.refusal = mistake(error)
+                mistake(error)
                 raise
             raise StepLimitError(error.code, error.detail) from error.__cause__
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypedDict, TypeVar, ov
 from .. import _limits as limits
 from .._bodies import Body, ChildOptions, RetryOptions, Schema, encode_retry
 from .._delivery import BatchTarget, QueueRef
-from .._errors import PhxQueueError, argument_error, checking_arguments, mistake
+from .._errors import PhxQueueError, argument_error, mistake
 from .._json import Json
 from .._options import as_number, as_text, read_flag, read_integer, to_instant, to_seconds
 from .._schemas import Converter
@@ -78,7 +78,7 @@ class BaseStep:
         return decode_value(self._workflow.journal.carried)
 
     def _run(self, name: str, function: Any, schema: Any, options: RunOptions) -> Coroutine[Any, Any, Any]:
-        with checking_arguments():
+        with self._workflow.checking_call():
             name = limits.check_step_name(name)
             if not callable(function):
                 raise TypeError(f'step "{name}" needs a function, such as lambda: charge(order), not {function!r}')
@@ -99,13 +99,13 @@ class BaseStep:
         return self._workflow.step(call)
 
     def _sleep(self, name: str, duration_ms: Duration) -> Coroutine[Any, Any, None]:
-        with checking_arguments():
+        with self._workflow.checking_call():
             fields = {"timeout_ms": _to_duration("duration_ms", duration_ms)}
             call = StepCall(limits.check_step_name(name), "sleep", lambda _: None, fields=fields)
         return self._workflow.step(call)
 
     def _sleep_until(self, name: str, time: datetime) -> Coroutine[Any, Any, None]:
-        with checking_arguments():
+        with self._workflow.checking_call():
             fields = {"until": to_instant("the end of a sleep", time)}
             call = StepCall(limits.check_step_name(name), "sleep", lambda _: None, fields=fields, needs_level_5=True)
         return self._workflow.step(call)
@@ -118,7 +118,7 @@ class BaseStep:
                 decode_value(text, default) if text is None or converter is None else _validate(name, converter, text)
             )
 
-        with checking_arguments():
+        with self._workflow.checking_call():
             converter = None if schema is None else Converter(schema)
             call = StepCall(limits.check_signal_name(name), "signal", read, fields=_to_timeout(timeout_ms))
         return self._workflow.step(call)
@@ -130,14 +130,14 @@ class BaseStep:
             signal = decode_value(text)
             return None if signal is None else Signal(signal["name"], signal.get("value"))
 
-        with checking_arguments():
+        with self._workflow.checking_call():
             fields = {"signals": _check_signal_names(signal_names), **_to_timeout(timeout_ms)}
             call = StepCall(limits.check_step_name(name), "any_signal", read, fields=fields, needs_level_5=True)
         return self._workflow.step(call)
 
     def _spawn(self, name: str, given: Any, messages: Any, group: str, on_dead_child: str) -> Coroutine[Any, Any, int]:
         workflow = self._workflow
-        with checking_arguments():
+        with self._workflow.checking_call():
             queue, fields = workflow.message._target(given, "spawn"), to_spawn_fields(group, on_dead_child)
             if isinstance(messages, list | tuple):
                 messages = freeze(workflow, name, queue, messages)
@@ -159,7 +159,7 @@ class BaseStep:
             joined._reading = self._workflow.reading
             return joined
 
-        with checking_arguments():
+        with self._workflow.checking_call():
             fields = {**_to_timeout(timeout_ms), **({} if spawn is None else {"spawn": limits.check_step_name(spawn)})}
             call = StepCall(limits.check_step_name(name), "join", read, fields=fields, needs_level_5=spawn is not None)
         return self._workflow.step(call)
@@ -175,7 +175,7 @@ class BaseStep:
         schema: Any,
     ) -> Coroutine[Any, Any, Any]:
         workflow = self._workflow
-        with checking_arguments():
+        with self._workflow.checking_call():
             queue = workflow.message._target(given, "invoke")
             fields = {**to_spawn_fields(group, on_dead_child), **_to_timeout(timeout_ms)}
             perform = functools.partial(invoke_child, workflow, queue, fields, *freeze(workflow, name, queue, [child]))
@@ -186,7 +186,7 @@ class BaseStep:
 
     def _continue_as_new(self, value: object) -> Coroutine[Any, Any, NoReturn]:
         is_strict = self._workflow.message._session.is_strict
-        with checking_arguments():
+        with self._workflow.checking_call():
             fields = {} if value is None else {"value": encode_value("continue_as_new", value, is_strict=is_strict)}
         return self._workflow.step(StepCall("", "continue", decode_value, fields=fields, needs_level_5=True))
 

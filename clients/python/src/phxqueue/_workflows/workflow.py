@@ -20,6 +20,7 @@ from .._errors import (
     PhxQueueError,
     Suspended,
     argument_error,
+    checking_arguments,
     is_final,
     is_mistake,
     is_suspension,
@@ -79,7 +80,7 @@ class Workflow:
         self._passing_failure: Failure | None = None
         self._has_warned = False
         # The mistake for which a strict client fails this run, even if the handler catches the error.
-        self.refusal: PhxQueueError | None = None
+        self.refusal: Exception | None = None
         # The error to report instead of CancelledError after a suspension has cancelled the handler.
         self._cancellation: BaseException | None = None
         self._has_ignored_suspension = False
@@ -183,6 +184,22 @@ class Workflow:
                 self._lease.choose("nack", {"reason": str(loss)}, loss)
             raise
 
+    @contextlib.contextmanager
+    def checking_call(self) -> Iterator[None]:
+        """Encloses the checks of a step's arguments."""
+        try:
+            with checking_arguments():
+                yield
+        except Exception as error:
+            self.note_mistake(error)
+            raise
+
+    def note_mistake(self, error: Exception) -> None:
+        """In a strict client, an invalid call ends the run. A handler may still catch a full journal, and continue."""
+        is_full = isinstance(error, PhxQueueError) and error.code == "workflow_limit"
+        if self.message._session.is_strict and is_mistake(error) and not is_full:
+            self.refusal = self.refusal or error
+
     def free_names(self, action: Scope) -> None:
         """Lets the next attempt of an action call the steps of the last one."""
         with self.scheduler.lock:
@@ -206,7 +223,7 @@ class Workflow:
         loss = self.find_ack_refusal() if self._lease.choice is None else None
         return loss or self._awaits.find_left_behind() or self._failures.find_unseen()
 
-    def find_ack_refusal(self) -> PhxQueueError | None:
+    def find_ack_refusal(self) -> Exception | None:
         """Returns the error because of which the message must not be acknowledged."""
         return self.refusal or find_lost_sends(self._lease)
 
@@ -437,7 +454,9 @@ class Workflow:
             failure.is_final = failure.is_recorded = True
             recorded = decode_value(entry["value"]) if entry["kind"] == "failure" else {}
             was_last = recorded.get("last_attempt", was_last and self.message.attempt == 1)
-        elif is_wrong or error is self.refusal or call.kind == "continue" or self.scheduler.find_lease_error(call):
+        elif is_wrong:
+            self.note_mistake(error)
+        elif error is self.refusal or call.kind == "continue" or self.scheduler.find_lease_error(call):
             pass
         elif call.name not in self.journal.finished and (is_last or is_final(error)):
             failure.is_final = True

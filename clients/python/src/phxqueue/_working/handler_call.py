@@ -188,12 +188,15 @@ class HandlerCall(CallTimer):
         first = call[0].lease
         action, fields = "nack", {}
         if error is None:
-            keeps_result = self._caller.job.batching is None and first.json.get("keep_results") and not first.choice
-            action, fields = "ack", result_fields(result, call[0].message) if keeps_result else {}
             for held in call:
                 held.message._on_late_call = self._caller.report
                 if held.message._claims and not held.lease.choice and (lost := held.message._claims.errors()):
                     self._choose([held], None, lost[0])
+            keeps_result = self._caller.job.batching is None and first.json.get("keep_results") and not first.choice
+            try:
+                action, fields = "ack", result_fields(result, call[0].message) if keeps_result else {}
+            except PhxQueueError as refusal:
+                return self._choose(call, None, refusal)
         elif isinstance(error, Abandoned):
             action = "release"
         elif isinstance(error, asyncio.CancelledError) and (

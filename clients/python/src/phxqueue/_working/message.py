@@ -266,7 +266,7 @@ class BaseMessage(Delivery, Generic[Body]):
             refuse_or_warn(self._session.is_strict, problem)
         except PhxQueueError as error:
             # Nobody may see the thread's error, and a retry would skip the step with its follow-up.
-            self._workflow.refusal = mistake(error)
+            self._workflow.note_mistake(mistake(error))
             raise
         return actions
 
@@ -334,9 +334,14 @@ class AsyncMessage(BaseMessage[Body], Awaiting):
 
 
 def result_fields(value: object, message: BaseMessage[Any]) -> Json:
-    """The fields with which an ack stores a result. A value that cannot be stored must not repeat the job."""
+    """The fields with which an ack stores a result. A value that cannot be stored must not repeat the job.
+
+    So a lenient client omits it, and a strict one raises an error that makes a dead letter at once.
+    """
 
     def omit(why: str, problem: str, cause: Exception | None = None) -> Json:
+        if message._session.is_strict:
+            raise mistake(argument_error(f"the result {problem}; return a small JSON value, or None")) from cause
         error = PhxQueueError("result_omitted", f"the message is acknowledged, but its result {problem}")
         error.__cause__ = cause
         message._report_omission(error)

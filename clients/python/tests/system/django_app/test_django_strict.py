@@ -62,6 +62,25 @@ def test_a_strict_send_needs_an_outbox_or_consent_even_without_the_checks(config
         transaction.set_rollback(True, "lite")
 
 
+def test_a_task_whose_result_is_refused_fails_and_reports_its_end(configure):
+    configure(STRICT=True, OUTBOX=False)
+    tasks.produce.enqueue("keys")
+    [registration] = tasks.produce.get_backend().make_handlers()._registered[:1]
+    [message] = get_client().queue(registration.name).receive(wait_ms=10_000)
+    statuses = []
+
+    def note(task_result, **_):
+        statuses.append(task_result.status)
+
+    tasks.signals.task_finished.connect(note)
+    try:
+        with pytest.raises(phxqueue.PhxQueueError, match="would lose an entry"):
+            registration.handler(message)
+    finally:
+        tasks.signals.task_finished.disconnect(note)
+    assert statuses == ["FAILED"]
+
+
 def test_a_strict_worker_gives_only_its_new_queues_stable_keys(configure, queue):
     name = f"q-{uuid.uuid4()}"
     configure(STRICT=True, QUEUES={name: {}, queue.name: {"max_attempts": 9}})
