@@ -141,7 +141,7 @@ function toSettings(
 
 /** This option is read first, because it decides what happens to a mistake in the others. */
 function strictnessOf(options: ConnectOptions): Strictness {
-  const strict = asBoolean(Reflect.get(Object(asRecord(options)), 'strict')) ?? false;
+  const strict = asBoolean(Reflect.get(Object(asRecord(options)), 'strict')) || false;
   if (typeof strict !== 'boolean') ignoreOption('strict', strict, 'true or false', LENIENT);
   return { is_strict: strict === true };
 }

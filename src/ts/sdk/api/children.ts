@@ -1,8 +1,10 @@
 /** Spawns the children of a workflow, and lists their outcomes. */
+
 import { hash } from 'node:crypto';
 import { NameCheck } from '../../common/options/option_check.js';
 import { describeValue } from '../../common/text/describe.js';
 import { BATCH_MESSAGES_MAX } from '../base/limits.js';
+import { checkNames, LENIENT, type Strictness } from '../base/mistakes.js';
 import { bytesOf } from '../formats/body.js';
 import type { ChildCounts, GroupStatus } from '../formats/group_status.js';
 import { pathOf, type StatusJson } from '../formats/wire.js';
@@ -15,7 +17,7 @@ import type { Execution } from '../workflows/execution.js';
 import type { WriteReply } from '../workflows/journal_writer.js';
 import { decodeValue } from '../workflows/values.js';
 import { queueOf, type SendTarget } from './kind.js';
-import { toResult } from './status.js';
+import { checkResult, guardResult, toResult } from './status.js';
 import type { SpawnOptions } from './step.js';
 
 /** The size of a part of a spawn that has several messages. It is below the default limit of nginx. */
@@ -158,7 +160,7 @@ function encodeChild<Input>(
 ): Outgoing | Promise<Outgoing> {
   const refuse = (error: unknown) => Promise.reject(asMistake(error));
   try {
-    checkChild(child);
+    checkChild(child, destination.client);
     const outgoing = toForwarded(destination, child.body, child);
     return outgoing instanceof Promise ? outgoing.catch(refuse) : outgoing;
   } catch (error) {
@@ -166,21 +168,25 @@ function encodeChild<Input>(
   }
 }
 
-function checkChild(child: BatchMessage<unknown>): void {
+function checkChild(child: BatchMessage<unknown>, client = LENIENT): void {
   if (typeof child !== 'object' || child === null || !('body' in child)) {
     throw mistake(`each child must be an object such as { body }, not ${describeValue(child)}`);
   }
   if ((child.dedupId ?? undefined) !== undefined) {
     throw mistake('a child cannot have a dedupId: spawn stores it once anyway');
   }
-  CHILD_CHECK.check(child);
+  checkNames(client, CHILD_CHECK, child);
 }
 
 /** Converts the value of the entry of an `invoke` to the child's result. Throws `StepFailedError` if there is none. */
-export function toInvokeResult<Result>(step: string, text: string | undefined): Result {
+export function toInvokeResult<Result>(step: string, text: string | undefined, client: Strictness): Result {
   const json = decodeValue<InvokedJson>(text);
   const { outcome, reason, result_omitted } = json;
-  if (outcome === 'acknowledged' && result_omitted === undefined) return toResult<Result>(json).result as Result;
+  if (outcome === 'acknowledged' && result_omitted === undefined) {
+    const status = toResult<Result>(json);
+    checkResult(status, json.result, client);
+    return status.result as Result;
+  }
   const [code, problem] =
     outcome === 'acknowledged'
       ? ['result_omitted', `is acknowledged, but its result was not stored (${result_omitted})`]
@@ -215,7 +221,7 @@ async function* listChildren<Result>(
     const page = await execution.read<ChildrenPage>(() => session.request('GET', path, { query }));
     for (const json of page.children) {
       const { result, result_base64, result_omitted, ...child } = json;
-      yield { ...child, ...toResult<Result>(json) };
+      yield guardResult({ ...child, ...toResult<Result>(json) }, json, session);
     }
     after = page.next ?? undefined;
   } while (after !== undefined);

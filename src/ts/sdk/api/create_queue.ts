@@ -5,9 +5,10 @@ import { asChoice, asNumber, isRecord } from '../../common/options/option_values
 import { OVERRIDABLE_SETTINGS } from '../../common/queue_api/queue_settings.js';
 import { describeValue } from '../../common/text/describe.js';
 import { Backoff } from '../../common/time/backoff.js';
-import { argumentError, PhxQueueError } from '../base/errors.js';
+import { argumentError, mayLackField, PhxQueueError } from '../base/errors.js';
+import { reportMistake } from '../base/mistakes.js';
 import { pause } from '../base/waiting.js';
-import { pathOf } from '../formats/wire.js';
+import { pathOf, toCamelName } from '../formats/wire.js';
 import type { Session } from '../session/session.js';
 import { RETRY_BACKOFF } from '../transport/request.js';
 import type { FilteredGroup, NewQueueSettings } from './settings.js';
@@ -25,8 +26,8 @@ type QueueJson = Json & { readonly groups: readonly Json[] };
 export interface CreateQueueOptions extends NewQueueSettings {
   /**
    * What to do if the queue exists and differs from the given settings. `fail` rejects with `queue_exists`. `keep` uses
-   * the queue as it is. `update` changes the given settings and adds the missing groups, but cannot change `partitions`
-   * or `stores`.
+   * the queue as it is, with a warning; a strict client refuses the difference. `update` changes the given settings and
+   * adds the missing groups, but cannot change `partitions` or `stores`.
    * @default 'fail'
    */
   readonly ifExists?: 'fail' | 'keep' | 'update' | undefined;
@@ -50,6 +51,8 @@ export async function createQueue(session: Session, name: string, options: objec
   const filtered = Array.isArray(listed) ? listed.filter(hasFilter) : [];
   const others = Array.isArray(listed) ? listed.filter((group) => !hasFilter(group)) : listed;
   const queue = await putQueue(session, name, ifExists, changes, { groups: others, stores: listOf(stores, asNumber) });
+  // This comes first, so that a refusal adds no group.
+  if (ifExists === 'keep') for (const group of filtered) checkKeptKinds(session, queue, group);
   for (const group of filtered) await putFiltered(session, queue, ifExists, group);
 }
 
@@ -61,24 +64,68 @@ async function putQueue(
   lists: Readonly<Record<'groups' | 'stores', unknown>>,
 ): Promise<QueueJson> {
   const body = { ...changes, ...lists };
+  const implies_keys = session.is_strict && Reflect.get(changes, 'stable_keys') === undefined;
   const backoff = new Backoff(RETRY_BACKOFF);
   for (let restarts = 0; ; restarts += 1) {
+    const created = implies_keys ? await createWithStableKeys(session, name, body) : undefined;
+    if (created !== undefined) return created;
+    let differing: string | undefined;
     try {
       // The server creates or compares in one step, so no other process can come between the two.
       return await session.request<QueueJson>('PUT', pathOf(name), { body });
     } catch (error) {
       if (ifExists === 'fail' || !hasCode(error, 'queue_exists')) throw error;
+      differing = error.field;
     }
     try {
-      return await (ifExists === 'keep'
-        ? session.request<QueueJson>('GET', pathOf(name))
-        : update(session, name, changes, body.groups));
+      return await (ifExists === 'keep' ? keep(session, name, differing) : update(session, name, changes, body.groups));
     } catch (error) {
       if (restarts === RESTARTS_MAX || !hasCode(error, 'queue_not_found')) throw error;
     }
     // Another process is still creating the queue, or has deleted it meanwhile.
     await pause(backoff.next());
   }
+}
+
+/** Resolves to undefined if the queue exists, or if the cluster lacks the setting. */
+async function createWithStableKeys(session: Session, name: string, given: object): Promise<QueueJson | undefined> {
+  try {
+    // While the catalog is down, a node answers this, but not a PUT that differs from the existing queue.
+    await session.request('GET', pathOf(name));
+    return undefined;
+  } catch (error) {
+    if (!hasCode(error, 'queue_not_found')) throw error;
+  }
+  try {
+    return await session.request<QueueJson>('PUT', pathOf(name), { body: { ...given, stable_keys: true } });
+  } catch (error) {
+    if (!(error instanceof PhxQueueError)) throw error;
+    // The request without the setting fails again if the cause is another one.
+    if (error.code === 'queue_exists' || error.code === 'upgrade_required' || mayLackField(error)) return undefined;
+    throw error;
+  }
+}
+
+/** Reads a queue that differs from the given settings. `field` is the first difference, if the server has named it. */
+async function keep(session: Session, name: string, field: string | undefined): Promise<QueueJson> {
+  const queue = await session.request<QueueJson>('GET', pathOf(name));
+  const subject = `queue "${name}"`;
+  if (field === 'groups') reportKept(session, field, `${subject} lacks one of the given groups`);
+  else if (field === undefined) reportKept(session, 'settings', `${subject} has other settings`);
+  else reportKept(session, field, `${subject} has another value of ${toCamelName(field)}`);
+  return queue;
+}
+
+function checkKeptKinds(session: Session, queue: QueueJson, { name, kinds }: Json): void {
+  const present = queue.groups.find((each) => each.name === name);
+  if (present === undefined || isDeepStrictEqual(present['kinds'], kinds)) return;
+  reportKept(session, 'kinds', `group "${name}" of queue "${queue.name}" has other kinds`);
+}
+
+function reportKept(session: Session, field: string, difference: string): void {
+  const is_fixed = field === 'partitions' || field === 'stores';
+  const remedy = is_fixed ? 'leave out that setting' : "use ifExists: 'update', or leave out that setting";
+  reportMistake(session, `kept ${field}`, `${difference}, which ifExists: 'keep' does not change: ${remedy}`);
 }
 
 /** The server has accepted the form of `groups`. */
@@ -122,6 +169,6 @@ function listOf(value: unknown, convert: (element: unknown) => unknown): unknown
   return is_list ? Array.from(value as Iterable<unknown>, convert) : (value ?? undefined);
 }
 
-function hasCode(error: unknown, code: string): boolean {
+function hasCode(error: unknown, code: string): error is PhxQueueError {
   return error instanceof PhxQueueError && error.code === code;
 }

@@ -39,6 +39,7 @@ import {
   type FoundJson,
   GROUP_SELECTOR_CHECK,
   groupOfSelector,
+  guardResult,
   locateMessage,
   POLL_MS_MIN,
   toGroupStatus,
@@ -93,7 +94,8 @@ export function followMessage<Result>(
     const forgetSignal = signal && onAbort(signal, () => stop.abort());
     try {
       const subject = await findSubject(session, queue, which, group, stop.signal);
-      for await (const json of feedOf(session, subject).read(stop.signal)) yield toGroupStatus<Result>(json);
+      for await (const json of feedOf(session, subject).read(stop.signal))
+        yield guardResult(toGroupStatus<Result>(json), json, session);
     } catch (caught) {
       if (signal?.aborted) throw abortError(signal);
       // The caller has called `return`.
@@ -132,9 +134,9 @@ async function findSubject(
     const id = OUTBOX_ID.test(which) ? await awaitMessageId(session, which, signal) : which;
     return { queue, group: group ?? 'default', id };
   }
-  const [path, query] = locateMessage(queue, which, GROUP_SELECTOR_CHECK);
+  const [path, query] = locateMessage(queue, which, session, GROUP_SELECTOR_CHECK);
   const found = await session.request<FoundJson>('GET', path, { query, signal });
-  return { queue, group: group ?? groupOfSelector(which, found) ?? 'default', id: found.id };
+  return { queue, group: group ?? groupOfSelector(which, found, session) ?? 'default', id: found.id };
 }
 
 /** Returns the feed that is polling for a subject, or starts one. */

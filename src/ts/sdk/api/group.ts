@@ -1,9 +1,10 @@
 import { shareClass } from '../../common/copies.js';
 import { asChoice } from '../../common/options/option_values.js';
 import { readField } from '../../common/queue_api/message_check.js';
+import { OVERRIDABLE_SETTINGS } from '../../common/queue_api/queue_settings.js';
 import { argumentError, PhxQueueError } from '../base/errors.js';
-import { OptionReader, optionsObject } from '../base/options.js';
-import { formatInstant, pathOf, toCamelCase, toSnakeCase } from '../formats/wire.js';
+import { OptionReader, optionsObject, withoutIndex } from '../base/options.js';
+import { formatInstant, pathOf, toCamelCase, toCamelName, toSnakeCase } from '../formats/wire.js';
 import type { Session } from '../session/session.js';
 import { namingUpgrade } from '../workflows/errors.js';
 import type { PushInfo, PushOptions } from './push.js';
@@ -25,8 +26,16 @@ export interface ReplayOptions {
   readonly newKeys?: boolean | undefined;
 }
 
+/** A queue or a group in the form of the HTTP API. */
+type Json = Readonly<Record<string, unknown>>;
+
 const TENANTS_OPTIONS = new OptionReader<{ readonly limit?: number }>('tenants', { limit: 'number' });
-const REPLAY_OPTIONS = new OptionReader<ReplayOptions>('replay', { onlySkipped: 'boolean', newKeys: 'boolean' });
+const REPLAY_OPTIONS = new OptionReader<ReplayOptions>(
+  'replay',
+  { onlySkipped: 'boolean', newKeys: 'boolean' },
+  'refuse',
+);
+const PURGE_OPTIONS = new OptionReader<object>('purge', {}, 'refuse');
 // biome-ignore format: the options share lines.
 const PUSH_OPTIONS = new OptionReader<PushOptions>('push', {
   url: 'value', secret: 'value', rotateSecret: 'boolean', rotationMs: 'number', headers: 'record', concurrency: 'number',
@@ -50,16 +59,18 @@ export class Group {
 
   /**
    * Creates the group. If it exists, this replaces all settings that it overrides, and logs a warning if that removes
-   * any. To change some of them, use `update` or `ifExists: 'update'`.
+   * any. A strict client refuses that, unless `ifExists` is `replace`.
+   * To change some of them, use `update` or `ifExists: 'update'`.
    */
   async create(settings: NewGroupSettings = {}): Promise<GroupInfo> {
     const { start, if_exists, ...rest } = settingsRequest(optionsObject('create', settings, true), 'group');
     const mode = asChoice(if_exists, ['replace', 'update']);
+    const must_keep = mode === undefined && this.#session.is_strict && (await this.#checkOverrides(rest));
     // A server before release 0.5.0 replaces, and does not know the field.
     const body = {
       ...rest,
       start: asChoice(start, ['earliest', 'latest']),
-      if_exists: mode === 'replace' ? undefined : mode,
+      if_exists: must_keep ? 'update' : mode === 'replace' ? undefined : mode,
     };
     const info = toCamelCase<GroupInfo>(await this.#session.request('PUT', this.#path, { body }));
     if (info.removedOverrides !== undefined && mode === undefined) {
@@ -67,6 +78,22 @@ export class Group {
       this.#session.logger.warn(fields, "group.create has removed overrides: use group.update, or ifExists: 'update'");
     }
     return info;
+  }
+
+  /**
+   * Throws if the group overrides a setting that `given` lacks, and returns whether the group exists. An override that
+   * equals the queue's setting does not show, so the caller must keep those.
+   */
+  async #checkOverrides(given: Json): Promise<boolean> {
+    const queue = await this.#session.request<Json & { groups: Json[] }>('GET', pathOf(this.#queue));
+    const group = queue.groups.find(({ name }) => name === this.name);
+    if (group === undefined) return false;
+    const removed = OVERRIDABLE_SETTINGS.map(({ name }) => name).filter(
+      (name) => name !== 'strict_order' && given[name] === undefined && group[name] !== queue[name],
+    );
+    if (removed.length === 0) return true;
+    const problem = `group.create would remove the overrides ${removed.map(toCamelName).join(', ')} of group "${this.name}"`;
+    throw argumentError(`${problem}: pass ifExists: 'update' to keep them, or ifExists: 'replace' to remove them`);
   }
 
   /**
@@ -97,7 +124,9 @@ export class Group {
    * Discards the messages that the group has not settled, or those of one tenant or key, except dead letters. Resolves
    * to their number.
    */
-  async purge(filter?: PurgeFilter): Promise<number> {
+  purge(filter?: PurgeFilter): Promise<number>;
+  async purge(filter?: PurgeFilter, misplaced?: object): Promise<number> {
+    PURGE_OPTIONS.read(withoutIndex(misplaced, this.#session));
     // A tenant without its object, or a filter whose variable is unset by mistake, must not discard all messages.
     const fields = ['tenant', 'key'] as const;
     const is_filter = typeof filter === 'object' && filter !== null;
@@ -115,7 +144,7 @@ export class Group {
 
   /** Reads the tenants that have the most messages in the group, largest backlog first. `limit` is at most 1,000. */
   async tenants(options: { readonly limit?: number } = {}): Promise<TenantInfo[]> {
-    const { limit = 100 } = TENANTS_OPTIONS.read(options);
+    const { limit = 100 } = TENANTS_OPTIONS.read(options, this.#session);
     const path = pathOf(this.#queue, 'tenants');
     const query = { group: this.name, limit };
     return (await this.#session.request<{ tenants: object[] }>('GET', path, { query })).tenants.map((json) =>
@@ -128,9 +157,9 @@ export class Group {
    * `stableKeys`, it takes their dead letters in this group, and workflows keep their signals.
    */
   async replay(since: Date | number, options?: ReplayOptions): Promise<number> {
-    const { onlySkipped, newKeys } = REPLAY_OPTIONS.read(options);
+    const { onlySkipped, newKeys } = REPLAY_OPTIONS.read(withoutIndex(options, this.#session));
     const body = {
-      since: formatInstant('since', since),
+      since: formatInstant('since', since, this.#session),
       only_skipped: onlySkipped || undefined,
       new_keys: newKeys || undefined,
     };

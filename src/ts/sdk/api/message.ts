@@ -7,6 +7,7 @@ import { messageKey, plainInboxId } from '../../common/queue_api/identity.js';
 import { describeValue } from '../../common/text/describe.js';
 import { argumentError, NonRetryableError, PhxQueueError } from '../base/errors.js';
 import { ACK_SENDS_MAX, checkRange, DELAY_MS_MAX, LEASE_MS_MAX } from '../base/limits.js';
+import { LENIENT, type Strictness } from '../base/mistakes.js';
 import { OptionReader } from '../base/options.js';
 import type { DecodedBody } from '../formats/body.js';
 import type { RecordedStep } from '../formats/group_status.js';
@@ -27,7 +28,10 @@ import { allowOwnValues, StoredMessage } from './stored_message.js';
 
 /** Options of `Message.ack`. */
 export interface AckOptions {
-  /** Stored as JSON, whether or not the queue has `keepResults`. If it cannot be stored, the status says why. */
+  /**
+   * Stored as JSON, whether or not the queue has `keepResults`. If it cannot be stored, the status says why,
+   * or a strict client refuses the ack.
+   */
   readonly result?: unknown;
 }
 
@@ -161,7 +165,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
     const source = { session, queue, group, id, work_id, worker, onFailure: this.#onFailure };
     const execution = new Execution(source, this.#lease);
     this.#lease.handler.execution = execution;
-    this.#step = newStep(execution);
+    this.#step = newStep(execution, this.#lease);
     return this.#step;
   }
 
@@ -181,8 +185,12 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   ack(options?: AckOptions): Promise<void> {
     const problem = this.#lease.may_ack ? this.#lease.handler.findProblem() : undefined;
     if (problem !== undefined) return this.#watch(Promise.reject(problem.error));
-    const result = options === undefined ? undefined : ACK_OPTIONS.read(options).result;
-    const fields = result === undefined ? undefined : resultFields(result, (error) => this.#reportOmission(error));
+    let fields: object | undefined;
+    try {
+      fields = options === undefined ? undefined : this.#ackFields(options);
+    } catch (refusal) {
+      return this.#watch(Promise.reject(refusal));
+    }
     const sending = this.#lease.handler.sends === undefined ? undefined : this.#ackWithSends?.(fields);
     return this.#watch(sending ?? this.#lease.settle('ack', fields));
   }
@@ -255,6 +263,11 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
     this.#lease.handler.log_tail = appendToLog(this.#lease.handler.log_tail, line);
   }
 
+  #ackFields(options: AckOptions): object | undefined {
+    const { session } = this.#from;
+    return resultFields(ACK_OPTIONS.read(options, session).result, (error) => this.#reportOmission(error), session);
+  }
+
   /** A message from `receive` has no `onError`. */
   #reportOmission(error: PhxQueueError): void {
     if (this.#onFailure !== undefined) this.#onFailure(error);
@@ -266,7 +279,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
     let hold: PostponeOptions['hold'];
     try {
       checkRange('delayMs', delayMs ?? Number.NaN, 0, DELAY_MS_MAX);
-      hold = readHold(options, this.#lease.json);
+      hold = readHold(options, this.#lease.json, this.#from.session);
     } catch (error) {
       // The message is not handled, and a plain release would deliver it again at once, for ever.
       this.#lease.noteFailure('nack', { reason: toReason(error) });
@@ -276,15 +289,11 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   }
 
   async #progress(value: unknown): Promise<void> {
-    return this.#lease.report(toProgress(value));
+    return this.#lease.report(toProgress(value, this.#from.session));
   }
 
   async #nack(options: NackOptions): Promise<void> {
-    const {
-      delayMs,
-      reason: given = options instanceof Error ? options : undefined,
-      dead,
-    } = NACK_OPTIONS.read(options);
+    const { delayMs, reason: given = options instanceof Error ? options : undefined, dead } = this.#readNack(options);
     const reason = given === undefined ? undefined : toReason(given);
     try {
       checkRange('delayMs', delayMs, 0, DELAY_MS_MAX);
@@ -299,6 +308,18 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
       throw error;
     }
     return this.#lease.settle('nack', { delay_ms: delayMs, reason, dead });
+  }
+
+  #readNack(options: NackOptions): NackOptions {
+    const { session } = this.#from;
+    try {
+      // An error serves as the reason, so its fields are no misspelt options.
+      return NACK_OPTIONS.read(options, options instanceof Error ? LENIENT : session);
+    } catch (error) {
+      // The message is not handled, so a worker must not acknowledge it.
+      this.#lease.noteFailure('nack', { reason: toReason(error) });
+      throw error;
+    }
   }
 
   async #extend(leaseMs: number | undefined): Promise<void> {
@@ -324,8 +345,12 @@ export function inboxIdOf<Body>(message: StoredMessage<Body>, { work_id, inbox_i
   return work_id === undefined ? plainInboxId(message, message.bytes, stable_id) : (inbox_id ?? work_id);
 }
 
-function readHold(options: PostponeOptions | undefined, { tenant }: MessageJson): PostponeOptions['hold'] {
-  const { hold } = POSTPONE_OPTIONS.read(options);
+function readHold(
+  options: PostponeOptions | undefined,
+  { tenant }: MessageJson,
+  client: Strictness,
+): PostponeOptions['hold'] {
+  const { hold } = POSTPONE_OPTIONS.read(options, client);
   if (hold !== undefined && !HOLD_SCOPES.includes(hold)) {
     throw argumentError(`hold must be 'tenant' or 'group', not ${describeValue(hold)}`);
   }

@@ -1,9 +1,10 @@
 import { foreignClass, shareClass } from '../../common/copies.js';
 import { RECEIVE_WAIT_MS_MAX } from '../../common/queue_api/api_limits.js';
 import { describeValue } from '../../common/text/describe.js';
-import { argumentError, type PhxQueueError, warnOnce } from '../base/errors.js';
+import { argumentError, type PhxQueueError } from '../base/errors.js';
 import { BATCH_MESSAGES_MAX, checkRange, LEASE_MS_MAX } from '../base/limits.js';
-import { ignoreOption, OptionReader, optionsObject, readTimeout } from '../base/options.js';
+import { reportMistake, type Strictness } from '../base/mistakes.js';
+import { ignoreOption, OptionReader, optionsObject, readTimeout, withoutIndex } from '../base/options.js';
 import { BodyFormat, type BodyOptions, type DecodedBody, type Decoder, type EncodedBody } from '../formats/body.js';
 import type { GroupStatus } from '../formats/group_status.js';
 import { formatInstant, type MessageJson, pathOf, toCamelCase, toSnakeCase } from '../formats/wire.js';
@@ -50,6 +51,7 @@ import {
   GROUP_SELECTOR_CHECK,
   groupIn,
   groupOfSelector,
+  guardResult,
   locateMessage,
   type MessageStatus,
   type RescheduleOptions,
@@ -151,11 +153,16 @@ const SELECTION_OPTIONS = new OptionReader<DeadLetterSelection>(
   { group: 'exact', reason: 'exact', ids: 'exact', all: 'boolean' },
   'forward',
 );
-const REDRIVE_OPTIONS = new OptionReader<RedriveOptions & { group?: unknown }>('redriveDeadLetters', {
-  fromStep: 'value',
-  newKeys: 'boolean',
-  group: 'value',
-});
+const REDRIVE_OPTIONS = new OptionReader<RedriveOptions & { group?: unknown }>(
+  'redriveDeadLetters',
+  {
+    fromStep: 'value',
+    newKeys: 'boolean',
+    group: 'value',
+  },
+  'refuse',
+);
+const DROP_OPTIONS = new OptionReader<{ group?: unknown }>('dropDeadLetters', { group: 'value' }, 'refuse');
 
 /**
  * A queue whose handlers get bodies of type `Body`. Senders pass an `Input`, which differs only if a schema transforms.
@@ -182,7 +189,7 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
     this.#session = session;
     this.#workers = workers;
     this.#path = pathOf(name);
-    this.#format = format instanceof BodyFormat ? format : new BodyFormat(format);
+    this.#format = format instanceof BodyFormat ? format : new BodyFormat(format, undefined, session);
   }
 
   /** @internal */
@@ -205,7 +212,7 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
     // Another client may belong to another cluster, or have another API key.
     if (session !== this.#session) throw argumentError(`${call} needs a queue of the same client as the message`);
     const encode = call === 'spawn' ? (body: Input) => this.#format.encodeChild(body) : this.#encode;
-    return { queue: this.name, url: session.url, encode };
+    return { queue: this.name, url: session.url, client: session, encode };
   }
 
   /**
@@ -241,7 +248,7 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
     options: BodyOptions<KindInput, KindBody> = {},
   ): MessageKind<KindInput, KindBody, KindResult> {
     checkKind(name);
-    const format = this.#format.ofKind(name, FORMAT_OPTIONS.read(options));
+    const format = this.#format.ofKind(name, FORMAT_OPTIONS.read(options, this.#session));
     const queue = new Queue<KindInput, KindBody, KindResult>(this.#session, this.#workers, this.name, format);
     return new MessageKind(name, queue, format);
   }
@@ -264,7 +271,7 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
   work(handler: MessageHandler<Body, Result>, options: WorkOptions<Body> = {}): Worker {
     if (typeof handler !== 'function') throw argumentError('the first argument of work() must be the handler');
     checkNotGenerator('work()', handler);
-    const read = WORK_OPTIONS.read(options);
+    const read = WORK_OPTIONS.read(options, this.#session);
     return this.#startWorker({ decode: decoderOf(this.#format), handler }, [handler], read);
   }
 
@@ -273,14 +280,18 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
    * it does not know, which costs no attempt, so old and new workers can run together during a deployment.
    */
   workKinds(handlers: readonly KindHandler[], options: WorkKindsOptions<Body> = {}): Worker {
-    const { otherKinds, unknownKindMs, ...read } = ROUTER_OPTIONS.read(options);
+    const { otherKinds, unknownKindMs, ...read } = ROUTER_OPTIONS.read(options, this.#session);
     const routes = this.#routesOf(handlers);
     if (otherKinds !== undefined) {
       if (typeof otherKinds !== 'function') throw argumentError('otherKinds must be a handler');
       checkNotGenerator('otherKinds', otherKinds);
     }
     const other = otherKinds && { decode: decoderOf(this.#format), handler: otherKinds };
-    const router = new KindRouter(routes, other, readTimeout('unknownKindMs', unknownKindMs, UNKNOWN_KIND_MS));
+    const router = new KindRouter(
+      routes,
+      other,
+      readTimeout('unknownKindMs', unknownKindMs, UNKNOWN_KIND_MS, this.#session),
+    );
     const all = [...routes.values(), ...(other ? [other] : [])].map(({ handler }) => handler);
     return this.#startWorker({ decode: router.decode, handler: router.handle }, all, read);
   }
@@ -306,8 +317,8 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
   ): Worker {
     checkLeaseOptions(options);
     checkRange('concurrency', options.concurrency, 1, CONCURRENCY_MAX);
-    checkAbortMode(options.onAbort);
-    const prefetch = readPrefetch(options.prefetch);
+    checkAbortMode(options.onAbort, this.#session);
+    const prefetch = readPrefetch(options.prefetch, this.#session);
     this.#session.checkUsable();
     for (const each of own_handlers) work_listeners.get(each)?.(this.#session, this.name);
     return this.#workers.work({ session: this.#session, queue: this.name, decode }, handler, { ...options, prefetch });
@@ -321,7 +332,7 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
     if (typeof handler !== 'function') throw argumentError('the first argument of workBatch() must be the handler');
     checkNotGenerator('workBatch()', handler);
     if (work_listeners.has(handler)) throw argumentError('inbox.once handles single messages: pass it to work()');
-    const read = BATCH_OPTIONS.read(options);
+    const read = BATCH_OPTIONS.read(options, this.#session);
     const { size = 100, waitMs = 0, concurrency = 1 } = read;
     checkLeaseOptions(read);
     checkRange('size', size, 1, BATCH_SIZE_MAX);
@@ -339,7 +350,7 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
 
   /** Leases messages. The caller must settle or extend each one before its lease expires. */
   async receive(options: ReceiveOptions = {}): Promise<Message<Body>[]> {
-    const read = RECEIVE_OPTIONS.read(options);
+    const read = RECEIVE_OPTIONS.read(options, this.#session);
     const { group, max, waitMs: wait_ms, leaseMs: lease_ms, perKey: per_key, signal } = read;
     checkLeaseOptions(read);
     checkRange('max', max, 1, BATCH_MESSAGES_MAX);
@@ -352,9 +363,12 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
   /** Reads a message and its status in each group. It rejects with `message_not_found` once the history has dropped it. */
   get(message: string | DedupSelector): Promise<MessageStatus<Body, Result>>;
   async get(message: string | DedupSelector, misplaced?: unknown): Promise<MessageStatus<Body, Result>> {
-    if (groupIn(misplaced))
-      warnOnce('group of get', 'get ignores the option group, and reads the status in each group');
-    const [path, query] = locateMessage(this.name, await requireId(this.#session, message));
+    if (groupIn(misplaced)) {
+      const problem = 'get has no option group: remove it, and find the group in the groups of the result';
+      const warning = 'get ignores the option group, and reads the status in each group';
+      reportMistake(this.#session, 'group of get', problem, warning);
+    }
+    const [path, query] = locateMessage(this.name, await requireId(this.#session, message), this.#session);
     return this.#toStatus(await this.#session.request('GET', path, { query }));
   }
 
@@ -364,7 +378,7 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
    * A workflow whose worker has `onAbort: 'throw'` is woken instead, so that it can clean up.
    */
   async abort(message: string | DedupSelector, options: AbortOptions = {}): Promise<AbortResult<Body, Result>> {
-    const read = ABORT_OPTIONS.read(options);
+    const read = ABORT_OPTIONS.read(options, this.#session);
     const { id, group } = await this.#findTarget(message);
     const path = pathOf(this.name, 'messages', id, 'abort');
     // The server refuses an unknown option. A misspelt `group` must not abort the message in all groups.
@@ -411,10 +425,12 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
    * messages give `conflict`.
    */
   async reschedule(id: string, options: RescheduleOptions): Promise<void> {
-    const { deliverAt, ...rest }: { deliverAt?: Date | number; group?: string | undefined } =
-      RESCHEDULE_OPTIONS.read(options);
+    const { deliverAt, ...rest }: { deliverAt?: Date | number; group?: string | undefined } = RESCHEDULE_OPTIONS.read(
+      options,
+      this.#session,
+    );
     const body = {
-      deliver_at: deliverAt === undefined ? undefined : formatInstant('deliverAt', deliverAt),
+      deliver_at: deliverAt === undefined ? undefined : formatInstant('deliverAt', deliverAt, this.#session),
       ...toSnakeCase(rest),
     };
     const path = pathOf(this.name, 'messages', await requireId(this.#session, id), 'reschedule');
@@ -471,13 +487,14 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
    * One that blocks its key runs before the later messages of that key.
    */
   async redriveDeadLetters(selection: DeadLetterSelection, options?: RedriveOptions): Promise<number> {
-    const { fromStep, newKeys } = REDRIVE_OPTIONS.read(options);
-    const group = groupIn(options);
+    const read = REDRIVE_OPTIONS.read(withoutIndex(options, this.#session));
+    const { fromStep, newKeys } = read;
+    const group = groupIn(read);
     if (fromStep !== undefined) checkName('step', fromStep);
     const fields = {
       group,
       ...(fromStep !== undefined && { from_step: fromStep }),
-      ...(newKeys && { new_keys: true }),
+      ...(newKeys && { new_keys: newKeys }),
     };
     const count = namingUpgrade('newKeys', 'new_keys', this.#removeDeadLetters('redrive', selection, fields), 8);
     return fromStep === undefined ? count : namingUpgrade('fromStep', 'from_step', count);
@@ -485,8 +502,9 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
 
   /** Deletes dead letters, and unblocks their keys. Resolves to their number. */
   dropDeadLetters(selection: DeadLetterSelection): Promise<number>;
-  dropDeadLetters(selection: DeadLetterSelection, misplaced?: unknown): Promise<number> {
-    return this.#removeDeadLetters('drop', selection, { group: groupIn(misplaced) });
+  async dropDeadLetters(selection: DeadLetterSelection, misplaced?: object): Promise<number> {
+    const group = groupIn(DROP_OPTIONS.read(withoutIndex(misplaced, this.#session)));
+    return this.#removeDeadLetters('drop', selection, { group });
   }
 
   /**
@@ -495,9 +513,13 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
    */
   async schedule(name: string, options: ScheduleOptions<Input> | ScheduleInfo): Promise<ScheduleInfo> {
     const path = pathOf(this.name, 'schedules', name);
-    const body = await scheduleRequest(options, {
-      encode: (each: Input) => this.#inTime(this.#format.encodeAsGiven(each)),
-    });
+    const body = await scheduleRequest(
+      options,
+      {
+        encode: (each: Input) => this.#inTime(this.#format.encodeAsGiven(each)),
+      },
+      this.#session,
+    );
     return toScheduleInfo(await this.#session.request('PUT', path, { body }));
   }
 
@@ -550,14 +572,14 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
   /** Returns the id of a message, and the group that its selector names. */
   async #findTarget(message: string | DedupSelector): Promise<{ id: string; group?: string | undefined }> {
     if (typeof message === 'string') return { id: await requireId(this.#session, message) };
-    const [path, query] = locateMessage(this.name, message, GROUP_SELECTOR_CHECK);
+    const [path, query] = locateMessage(this.name, message, this.#session, GROUP_SELECTOR_CHECK);
     const found = await this.#session.request<FoundJson>('GET', path, { query });
-    return { id: found.id, group: groupOfSelector(message, found) };
+    return { id: found.id, group: groupOfSelector(message, found, this.#session) };
   }
 
   #destination(): SendDestination<Input> {
     const { sender } = this.#session.link(this.name);
-    return { queue: this.name, url: this.#session.url, sender, encode: this.#encodeInTime };
+    return { queue: this.name, url: this.#session.url, client: this.#session, sender, encode: this.#encodeInTime };
   }
 
   #inTime(encoded: EncodedBody | Promise<EncodedBody>): EncodedBody | Promise<EncodedBody> {
@@ -571,14 +593,15 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
   }
 
   async #toStatus(json: FoundJson): Promise<MessageStatus<Body, Result>> {
-    const groups = json.groups.map(toGroupStatus<Result>);
+    const groups = json.groups.map((each) => guardResult(toGroupStatus<Result>(each), each, this.#session));
     return Object.assign(new StoredMessage(json, await this.#decodeInTime(json)), { groups });
   }
 
   async *#list(route: string, listing: Listing): AsyncGenerator<ListedMessage<Body>, void> {
     for await (const json of listMessages(this.#session, `${this.#path}/${route}`, listing)) {
       const status = { ...toGroupStatus(json), state: json.state, reason: json.reason };
-      yield Object.assign(new StoredMessage(json, await this.#decodeInTime(json)), status);
+      const listed = Object.assign(new StoredMessage(json, await this.#decodeInTime(json)), status);
+      yield guardResult(listed, json, this.#session);
     }
   }
 
@@ -600,10 +623,10 @@ function isKindHandler(value: KindHandler | undefined): boolean {
   return typeof value?.handler === 'function' && value.format !== undefined;
 }
 
-function checkAbortMode(mode: unknown): void {
+function checkAbortMode(mode: unknown, client: Strictness): void {
   if (mode === undefined || ABORT_MODES.includes(String(mode))) return;
   if (typeof mode === 'string') throw argumentError(`onAbort must be "signal" or "throw", not ${describeValue(mode)}`);
-  ignoreOption('onAbort', mode, '"signal" or "throw"');
+  ignoreOption('onAbort', mode, '"signal" or "throw"', client);
 }
 
 function checkLeaseOptions({ leaseMs, perKey }: LeaseOptions): void {

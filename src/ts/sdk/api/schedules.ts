@@ -1,6 +1,7 @@
 /** The options and results of the calls that manage schedules, and their JSON forms. */
 
 import { argumentError } from '../base/errors.js';
+import type { Strictness } from '../base/mistakes.js';
 import { checkFinite, OptionReader, optionsObject } from '../base/options.js';
 import { type BodyFormat, bytesOf, encodeBytes } from '../formats/body.js';
 import type { Outcome } from '../formats/group_status.js';
@@ -94,6 +95,7 @@ const SCHEDULE_OPTIONS = new OptionReader<Declaration<unknown>>('schedule', {
 export async function scheduleRequest<Input, Body>(
   given: ScheduleOptions<Input> | ScheduleInfo,
   format: Pick<BodyFormat<Input, Body>, 'encode'>,
+  client: Strictness,
 ): Promise<object> {
   const options = SCHEDULE_OPTIONS.read<Declaration<Input>>(given);
   const { cron, timezone, everyMs: every_ms, missed, overlap, paused, body } = options;
@@ -106,7 +108,7 @@ export async function scheduleRequest<Input, Body>(
   }
   const encoded = body === undefined ? encodeBytes(bytesOf(kept)) : format.encode(body);
   const headers_base64 = options.headers === undefined ? stored.headersBase64 : undefined;
-  const { json } = await toOutgoingLater(encoded, { ...stored, ...options });
+  const { json } = await toOutgoingLater(encoded, { ...stored, ...options }, client);
   return { cron, timezone, every_ms, missed, overlap, paused, message: { headers_base64, ...json } };
 }
 

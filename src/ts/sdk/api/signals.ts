@@ -75,15 +75,15 @@ export async function sendSignal(
   { name, value, options }: { name: string; value: unknown; options: SignalOptions | undefined },
 ): Promise<SignalResult> {
   checkName('signal', name);
-  const text = encodeValue(`signal "${name}"`, value, SIGNAL_VALUE_BYTES_MAX);
-  const { id: given_id, untilRead = false, timeoutMs, signal: given_signal } = SIGNAL_OPTIONS.read(options);
+  const text = encodeValue(`signal "${name}"`, value, SIGNAL_VALUE_BYTES_MAX, session);
+  const { id: given_id, untilRead = false, timeoutMs, signal: given_signal } = SIGNAL_OPTIONS.read(options, session);
   const id = toSignalId(given_id);
   if (typeof untilRead !== 'boolean')
     throw argumentError(`untilRead must be true or false, not ${describeValue(untilRead)}`);
-  const timeout_ms = untilRead ? readTimeout('timeoutMs', timeoutMs, READ_TIMEOUT_MS) : 0;
+  const timeout_ms = untilRead ? readTimeout('timeoutMs', timeoutMs, READ_TIMEOUT_MS, session) : 0;
   const signal = untilRead ? readSignal(given_signal) : undefined;
   if (signal?.aborted) throw abortError(signal);
-  const [path, selector] = locateMessage(queue, await requireId(session, message));
+  const [path, selector] = locateMessage(queue, await requireId(session, message), session);
   // Only the polls wait, because `close` ends those, but lets this request finish.
   const body = { value: text, id, ...selector, ...(untilRead && { until_read: true, wait_ms: 0 }) };
   const request = { body, repeatable: true, signal };

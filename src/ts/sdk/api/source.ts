@@ -4,6 +4,7 @@ import { FrameKind } from '../../common/stream/stream_frames.js';
 import { describeValue } from '../../common/text/describe.js';
 import { argumentError, asPhxQueueError, fromProblem, PhxQueueError } from '../base/errors.js';
 import { checkRange, KEY_BYTES_MAX } from '../base/limits.js';
+import { checkNames } from '../base/mistakes.js';
 import { OptionReader } from '../base/options.js';
 import type { EncodedBody } from '../formats/body.js';
 import { pathOf, type ResultJson, resultsOf, toCamelCase } from '../formats/wire.js';
@@ -83,7 +84,11 @@ export class Source<Input = unknown> {
    * call before you send higher numbers.
    */
   async send(messages: readonly BatchMessage<Input>[], options: SourceSendOptions): Promise<SourceSendResult[]> {
-    const { firstSequence: first_sequence, previousSequence: previous_sequence, signal } = SEND_OPTIONS.read(options);
+    const {
+      firstSequence: first_sequence,
+      previousSequence: previous_sequence,
+      signal,
+    } = SEND_OPTIONS.read(options, this.#session);
     if (first_sequence === undefined) throw argumentError('a source needs the option firstSequence');
     checkRange('firstSequence', first_sequence, 1, 2 ** 52);
     checkRange('previousSequence', previous_sequence, 0, first_sequence - 1);
@@ -111,7 +116,7 @@ export class Source<Input = unknown> {
    * relay then sends its kept rows again.
    */
   async delete(options?: { readonly force?: boolean | undefined }): Promise<void> {
-    const { force } = DELETE_OPTIONS.read(options);
+    const { force } = DELETE_OPTIONS.read(options, this.#session);
     try {
       const query = force === true ? { force } : {};
       await this.#session.request('DELETE', this.#path, { query, changeOf: this.#queue });
@@ -125,8 +130,8 @@ export class Source<Input = unknown> {
   /** An error names its message as the server's would. */
   async #toJson(message: BatchMessage<Input>, at: number): Promise<object> {
     try {
-      MESSAGE_CHECK.check(message);
-      return (await toOutgoingLater(this.#encode(message.body), message)).json;
+      checkNames(this.#session, MESSAGE_CHECK, message);
+      return (await toOutgoingLater(this.#encode(message.body), message, this.#session)).json;
     } catch (error) {
       if (!(error instanceof PhxQueueError)) throw error;
       const field = `messages[${at}]`;

@@ -6,9 +6,11 @@ import { describeValue } from '../../common/text/describe.js';
 import { withoutStack } from '../../common/text/error_text.js';
 import { now, startTimeLimit } from '../base/clock.js';
 import { abortError, argumentError, asPhxQueueError, PhxQueueError } from '../base/errors.js';
+import { checkNames, type Strictness } from '../base/mistakes.js';
 import { OptionReader, readTimeoutOrDefault } from '../base/options.js';
 import { onAbort, pause } from '../base/waiting.js';
 import type { GroupStatus, MessageParent, Outcome, RecordedStep, StatusDetails } from '../formats/group_status.js';
+import { checkIntegers } from '../formats/rounded_integers.js';
 import { type MessageJson, pathOf, type StatusJson, type StepJson, toCamelCase } from '../formats/wire.js';
 import { MESSAGE_NAMES, tenantOf } from '../sending/outgoing.js';
 import type { Session } from '../session/session.js';
@@ -111,16 +113,17 @@ export const GROUP_SELECTOR_CHECK = new NameCheck('message selector', { group: t
 export function locateMessage(
   queue: string,
   which: string | DedupSelector,
+  client: Strictness,
   names = SELECTOR_CHECK,
 ): [string, Record<string, string | undefined>] {
   if (typeof which === 'string') return [pathOf(queue, 'messages', which), {}];
   if (typeof which?.dedupId !== 'string') {
     throw argumentError(`name the message by its id or by { dedupId }, not by ${describeValue(which)}`);
   }
-  names.check(which);
+  checkNames(client, names, which);
   const dedup_id = which.dedupId;
   const key = which.key ?? undefined;
-  const tenant = tenantOf(which);
+  const tenant = tenantOf(which, client);
   return [pathOf(queue, 'messages', 'by-dedup-id'), { dedup_id, key, tenant }];
 }
 
@@ -129,9 +132,16 @@ export function groupIn(argument: unknown): unknown {
   return Object(argument).group || undefined;
 }
 
-/** Returns the `group` in a selector, if the message has such a group. Otherwise it is a value of the program's own. */
-export function groupOfSelector(selector: string | DedupSelector, { groups }: FoundJson): string | undefined {
-  return groups.find(({ group }) => group === groupIn(selector))?.group;
+/** Returns the `group` in a selector, if the message has it. A lenient client takes any other for its program's own. */
+export function groupOfSelector(
+  selector: string | DedupSelector,
+  { groups }: FoundJson,
+  client: Strictness,
+): string | undefined {
+  const given = groupIn(selector);
+  const found = groups.find(({ group }) => group === given)?.group;
+  if (found !== undefined || given === undefined || !client.is_strict) return found;
+  throw argumentError(`the group of the selector must be one of the message's, not ${describeValue(given)}`);
 }
 
 /** Converts a status. */
@@ -208,6 +218,28 @@ export function toResult<Result>(
   };
 }
 
+/** Reports a rounded integer in the result. In a strict client only reading `result` throws, so a listing continues. */
+export function guardResult<Status extends object>(
+  status: Status,
+  { result }: Pick<StatusJson, 'result'>,
+  client: Strictness,
+): Status {
+  try {
+    checkResult(status, result, client);
+  } catch (refusal) {
+    const get = (): never => {
+      throw refusal;
+    };
+    Object.defineProperty(status, 'result', { get, enumerable: false });
+  }
+  return status;
+}
+
+/** Reports a rounded integer in the `text` of a result. A text that is not JSON stays a string, and loses nothing. */
+export function checkResult(status: { readonly result?: unknown }, text: string | undefined, client: Strictness): void {
+  if (text !== undefined && typeof status.result !== 'string') checkIntegers(client, 'result', text);
+}
+
 /** See `Queue.result`. */
 export async function awaitResult<Result>(
   session: Session,
@@ -215,10 +247,10 @@ export async function awaitResult<Result>(
   which: string | DedupSelector,
   options: ResultOptions,
 ): Promise<Result> {
-  const { group: given, timeoutMs, signal } = RESULT_OPTIONS.read(options);
+  const { group: given, timeoutMs, signal } = RESULT_OPTIONS.read(options, session);
   let group = given ?? 'default';
-  const timeout_ms = readTimeoutOrDefault('timeoutMs', timeoutMs, RESULT_TIMEOUT_MS);
-  let [path, query] = locateMessage(queue, which, GROUP_SELECTOR_CHECK);
+  const timeout_ms = readTimeoutOrDefault('timeoutMs', timeoutMs, RESULT_TIMEOUT_MS, session);
+  let [path, query] = locateMessage(queue, which, session, GROUP_SELECTOR_CHECK);
   if (signal?.aborted) throw abortError(signal);
   const poll = new AbortController();
   const cancelLimit = startTimeLimit(() => poll.abort(), timeout_ms);
@@ -226,9 +258,9 @@ export async function awaitResult<Result>(
   const until_ms = now() + timeout_ms;
   try {
     if (typeof which === 'string' && OUTBOX_ID.test(which))
-      [path, query] = locateMessage(queue, await awaitMessageId(session, which, poll.signal));
+      [path, query] = locateMessage(queue, await awaitMessageId(session, which, poll.signal), session);
     if (given === undefined && groupIn(which)) {
-      group = groupOfSelector(which, await session.poll(queue, path, { query }, poll)) ?? group;
+      group = groupOfSelector(which, await session.poll(queue, path, { query }, poll), session) ?? group;
     }
     for (;;) {
       const earliest_next_ms = now() + POLL_MS_MIN;
@@ -236,9 +268,10 @@ export async function awaitResult<Result>(
       const { id, groups } = await session.longPoll<FoundJson>(queue, path, request, poll, until_ms);
       const status = groups?.find((each) => each.group === group);
       if (status === undefined) throw new PhxQueueError('bad_reply', `the reply lacks the status of group "${group}"`);
-      if (status.outcome !== undefined && status.replaced_by === undefined) return resultOf(toGroupStatus(status));
+      if (status.outcome !== undefined && status.replaced_by === undefined)
+        return resultOf(guardResult(toGroupStatus<Result>(status), status, session));
       // The deduplication window may end before the handler does.
-      [path, query] = locateMessage(queue, status.replaced_by ?? id);
+      [path, query] = locateMessage(queue, status.replaced_by ?? id, session);
       await pause(earliest_next_ms - now(), poll.signal);
     }
   } catch (caught) {

@@ -3,12 +3,15 @@
 import { asNumber } from '../../common/options/option_values.js';
 import { describeValue } from '../../common/text/describe.js';
 import { argumentError } from '../base/errors.js';
-import { AWAITED_SIGNALS_MAX, checkRange, DELAY_MS_MAX } from '../base/limits.js';
+import { AWAITED_SIGNALS_MAX, checkRange, DELAY_MS_MAX, STEP_VALUE_BYTES_MAX } from '../base/limits.js';
+import { isReportedMistake } from '../base/mistakes.js';
 import { OptionReader } from '../base/options.js';
+import { checkIntegers } from '../formats/rounded_integers.js';
 import { formatInstant } from '../formats/wire.js';
+import type { Lease } from '../leases/lease.js';
 import { copyOptions } from '../sending/outgoing.js';
 import type { Call } from '../workflows/call.js';
-import { checkingArguments, isRefusal, toStepFailure } from '../workflows/errors.js';
+import { asMistake, checkingArguments, isRefusal, toStepFailure } from '../workflows/errors.js';
 import type { Execution } from '../workflows/execution.js';
 import type { EntryJson } from '../workflows/journal.js';
 import { runStep } from '../workflows/run_step.js';
@@ -27,23 +30,29 @@ const INVOKE_OPTIONS = new OptionReader<InvokeOptions>('invoke', {
 }, 'refuse');
 
 /** Returns the `step` of one delivery. */
-export function newStep(execution: Execution): Step {
+export function newStep(execution: Execution, lease: Lease): Step {
+  const { session } = execution.source;
+  const readValue = (text: string | undefined) =>
+    failingForGood(lease, () => {
+      if (text !== undefined) checkIntegers(session, 'value', text);
+      return decodeValue<never>(text);
+    });
   const wait = (getFields: () => WaitFields) => (call: Call) => execution.wait(call, checkingArguments(getFields));
   return {
     run: (name, action, options) =>
-      execution.start(name, 'run', (call) => runStep(execution, call, action, options), decodeValue<never>),
+      execution.start(name, 'run', (call) => runStep(execution, call, action, options), readValue),
     sleep(name, durationMs) {
       const duration_ms = asNumber(durationMs ?? Number.NaN) as number;
       const sleep = wait(() => ({ for: 'time', timeout_ms: toDuration('durationMs', duration_ms) }));
       return execution.start(name, 'sleep', sleep, decodeValue<undefined>);
     },
     sleepUntil(name, date) {
-      const sleep = wait(() => ({ for: 'time', until: formatInstant('date', date) }));
+      const sleep = wait(() => ({ for: 'time', until: formatInstant('date', date, session) }));
       return execution.start(name, 'sleep', sleep, decodeValue<undefined>);
     },
     waitFor(name, options) {
       const receive = wait(() => ({ for: 'signal', timeout_ms: timeoutOf(WAIT_OPTIONS.read(options)) }));
-      return execution.start(name, 'signal', receive, decodeValue<never>);
+      return execution.start(name, 'signal', receive, readValue);
     },
     waitForAny(name, signalNames, options) {
       const receive = wait(() => ({
@@ -51,7 +60,7 @@ export function newStep(execution: Execution): Step {
         signals: toSignals(signalNames),
         timeout_ms: timeoutOf(WAIT_OPTIONS.read(options)),
       }));
-      return execution.start(name, 'any_signal', receive, decodeValue<never>);
+      return execution.start(name, 'any_signal', receive, readValue);
     },
     spawn(name, queue, messages, options) {
       const spawn = async (call: Call): Promise<EntryJson> => {
@@ -79,24 +88,36 @@ export function newStep(execution: Execution): Step {
           invoke: true,
           timeout_ms: checkingArguments(() => timeoutOf(read)),
         } as const;
-        const child = { body, ...checkingArguments(() => copyOptions(read)) };
+        const child = { body, ...checkingArguments(() => copyOptions(read, session)) };
         await spawnChildren(execution, call, queue, [child], fields).catch((error: unknown) => {
           throw isRefusal(error) ? toStepFailure(name, error) : error;
         });
         return execution.awaitChild(call);
       };
-      return execution.start(name, 'invoke', invoke, (text) => toInvokeResult<never>(name, text));
+      return execution.start(name, 'invoke', invoke, (text) =>
+        failingForGood(lease, () => toInvokeResult<never>(name, text, session)),
+      );
     },
     continueAsNew(value) {
       const restart = (call: Call) =>
         execution.continueAsNew(
           call,
-          checkingArguments(() => encodeValue('continueAsNew', value)),
+          checkingArguments(() => encodeValue('continueAsNew', value, STEP_VALUE_BYTES_MAX, session)),
         );
       return execution.start('continueAsNew', 'continue', restart, decodeValue<never>);
     },
-    carried: decodeValue(execution.journal.carried),
+    carried: readValue(execution.journal.carried),
   };
+}
+
+/** Reads a recorded value. If a strict client refuses it, every run would, and no `catch` may take that for a failed step. */
+function failingForGood<Value>(lease: Lease, read: () => Value): Value {
+  try {
+    return read();
+  } catch (error) {
+    if (isReportedMistake(error)) lease.handler.fatal_error ??= asMistake(error);
+    throw error;
+  }
 }
 
 function toSignals(names: readonly string[]): string[] {

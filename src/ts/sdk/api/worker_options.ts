@@ -1,5 +1,7 @@
 /** The public types of workers. */
+
 import { argumentError } from '../base/errors.js';
+import type { Strictness } from '../base/mistakes.js';
 import { ignoreOption } from '../base/options.js';
 import type { CloseOptions } from '../session/close_options.js';
 import type { Message } from './message.js';
@@ -117,17 +119,17 @@ export function checkNotGenerator(call: string, handler: object): void {
 const PREFETCH_MAX = 10_000;
 
 /** Checks the option `prefetch`. Earlier releases ignored it, so a program may have a value of its own under that name. */
-export function readPrefetch(prefetch: number | undefined): number | undefined {
+export function readPrefetch(prefetch: number | undefined, client: Strictness): number | undefined {
   const given: unknown = prefetch;
   if (given === undefined || given === '') return undefined;
   if (typeof given === 'number' && Number.isInteger(given) && given >= 0 && given <= PREFETCH_MAX) return given;
-  return ignoreOption('prefetch', given, `an integer from 0 to ${PREFETCH_MAX}`);
+  return ignoreOption('prefetch', given, `an integer from 0 to ${PREFETCH_MAX}`, client);
 }
 
-/** Reads the option `leaseThread`. A wrong value gives the default and a warning. */
-export function readLeaseThread(given: unknown): boolean {
+/** Reads the option `leaseThread`. A lenient client takes the default for a wrong value. */
+export function readLeaseThread(given: unknown, client: Strictness): boolean {
   if (typeof given === 'boolean') return given;
-  if (given !== undefined && given !== '') ignoreOption('leaseThread', given, 'true or false');
+  if (given !== undefined && given !== '') ignoreOption('leaseThread', given, 'true or false', client);
   return true;
 }
 

@@ -98,6 +98,11 @@ export function warnOnce(kind: string, line: string): void {
   WARNED.add(kind);
 }
 
+/** Whether `warnOnce` has reported this kind of problem. */
+export function hasWarned(kind: string): boolean {
+  return WARNED.has(kind);
+}
+
 /** Converts a problem document. */
 export function fromProblem(problem: Problem, retryAfterMs?: number): PhxQueueError {
   const { code, detail = code, status, field, retryable = false, outcome_unknown: outcomeUnknown = false } = problem;

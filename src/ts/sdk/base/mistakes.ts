@@ -1,6 +1,8 @@
 /** The probable mistakes of a program: a strict client refuses them, and a lenient one warns of them. */
 import type { NameCheck } from '../../common/options/option_check.js';
-import { argumentError, warnOnce } from './errors.js';
+import { argumentError, type PhxQueueError, warnOnce } from './errors.js';
+
+const refusals = new WeakSet<object>();
 
 /** Says how a client treats a mistake. A `Session` is one. */
 export interface Strictness {
@@ -18,8 +20,15 @@ export const STRICT: Strictness = { is_strict: true };
  * `warning` once per process for each `kind`. `problem` must say what to write instead.
  */
 export function reportMistake(client: Strictness, kind: string, problem: string, warning = problem): void {
-  if (client.is_strict) throw argumentError(problem);
-  warnOnce(kind, warning);
+  if (!client.is_strict) return void warnOnce(kind, warning);
+  const refusal = argumentError(problem);
+  refusals.add(refusal);
+  throw refusal;
+}
+
+/** Whether `reportMistake` has thrown this error. Code that wraps the errors of an encoding lets it pass. */
+export function isReportedMistake(error: unknown): error is PhxQueueError {
+  return refusals.has(Object(error));
 }
 
 /** Like `reportMistake`, for each property of `given` that `names` does not know. */

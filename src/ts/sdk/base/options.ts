@@ -85,6 +85,11 @@ export function optionsObject<Given extends object>(
   return {};
 }
 
+/** Returns the options of a call that may serve as a callback of `map`, without the index that it then gets. */
+export function withoutIndex<Given>(options: Given, client: Strictness): Given | undefined {
+  return typeof options === 'number' && !client.is_strict ? undefined : options;
+}
+
 /** Reads the option `signal`. Throws `invalid_argument` for anything but a signal, such as its controller. */
 export function readSignal(signal: unknown): AbortSignal | undefined {
   if (!signal || isSignal(signal)) return (signal || undefined) as AbortSignal | undefined;

@@ -5,8 +5,10 @@ import { isDeepStrictEqual } from 'node:util';
 import { BinaryBody } from '../../common/encoding/binary_body.js';
 import { describeValue } from '../../common/text/describe.js';
 import { errorMessage } from '../../errors.js';
-import { argumentError, PhxQueueError, warnOnce } from '../base/errors.js';
+import { argumentError, PhxQueueError } from '../base/errors.js';
+import { isReportedMistake, LENIENT, reportMistake, type Strictness } from '../base/mistakes.js';
 import { toJsonBody } from './json_body.js';
+import { checkIntegers } from './rounded_integers.js';
 import { addVaryingDefaults } from './varying_defaults.js';
 import type { MessageJson } from './wire.js';
 
@@ -84,14 +86,16 @@ export class BodyFormat<Input, Body> {
   readonly #codec: BodyCodec<Input> | undefined;
   readonly #schema: BodySchema<Input, Body> | undefined;
   readonly #kind: string | undefined;
+  readonly #client: Strictness;
 
-  constructor({ codec, schema }: BodyOptions<Input, Body>, kind?: string) {
+  constructor({ codec, schema }: BodyOptions<Input, Body>, kind?: string, client = LENIENT) {
+    this.#client = client;
     this.#kind = kind;
     this.#codec = codec;
     this.#schema = schema;
   }
 
-  /** Throws or rejects with `invalid_body`. */
+  /** Throws or rejects with `invalid_body`, or in a strict client with `invalid_argument`. */
   encode(body: Input): EncodedBody | Promise<EncodedBody> {
     return this.#encode(body, 'with');
   }
@@ -112,7 +116,7 @@ export class BodyFormat<Input, Body> {
     options: BodyOptions<KindInput, KindBody>,
   ): BodyFormat<KindInput, KindBody> {
     const { codec = this.#codec as BodyCodec<KindInput> | undefined, schema } = options;
-    return new BodyFormat({ codec, schema }, kind);
+    return new BodyFormat({ codec, schema }, kind, this.#client);
   }
 
   #encode(body: Input, defaults: Defaults): EncodedBody | Promise<EncodedBody> {
@@ -125,9 +129,9 @@ export class BodyFormat<Input, Body> {
   #encodeChecked(body: Input, defaults: Defaults): EncodedBody | Promise<EncodedBody> {
     let encoded: EncodedBody;
     try {
-      encoded = encodeWith(this.#codec, body);
+      encoded = encodeWith(this.#codec, body, this.#client);
     } catch (cause) {
-      throw bodyError('cannot be encoded', cause);
+      throw isReportedMistake(cause) ? cause : bodyError('cannot be encoded', cause);
     }
     if (this.#schema === undefined) return encoded;
     return whenChecked(this.#validate(body), (checked) => {
@@ -149,8 +153,11 @@ export class BodyFormat<Input, Body> {
   /** Never throws or rejects. */
   decode(json: MessageJson): DecodedBody<Body> | Promise<DecodedBody<Body>> {
     try {
-      return this.#validate(this.#parse(json));
+      const value = this.#parse(json);
+      if (this.#codec === undefined) checkIntegers(this.#client, 'body', json.body ?? bytesOf(json).toString());
+      return this.#validate(value);
     } catch (cause) {
+      if (isReportedMistake(cause)) return { error: cause };
       return { error: bodyError(this.#codec ? 'cannot be decoded' : 'is not JSON, so the queue needs a codec', cause) };
     }
   }
@@ -169,7 +176,9 @@ export class BodyFormat<Input, Body> {
       received = this.#parse(encoded);
     } catch (cause) {
       // Its `decode` may also be a placeholder that throws.
-      warnOnce('decode', bodyError('is sent, but this codec cannot decode it again', cause).message);
+      const problem = `this codec cannot decode the body that it has encoded (${errorMessage(cause)})`;
+      const warning = bodyError('is sent, but this codec cannot decode it again', cause).message;
+      reportMistake(this.#client, 'decode', `${problem}: correct it, or leave out decode if you only send`, warning);
       return encoded;
     }
     const finish = (read: Body) =>
@@ -197,7 +206,7 @@ export class BodyFormat<Input, Body> {
         // Parsing rounds a large number that `JSON.rawJSON` has written.
         if (this.#codec === undefined && JSON.stringify(copy) !== encoded.body) return encoded;
         change(copy);
-        const filled = encodeWith(this.#codec, copy as Input);
+        const filled = encodeWith(this.#codec, copy as Input, this.#client);
         return defaults === 'both' ? { given: encoded, ...filled } : filled;
       },
     });
@@ -233,8 +242,8 @@ function whenChecked<Body>(
   return checked instanceof Promise ? checked.then(next) : next(checked);
 }
 
-function encodeWith<Input>(codec: BodyCodec<Input> | undefined, body: Input): EncodedBody {
-  if (codec === undefined) return encodeText(toJsonBody(body));
+function encodeWith<Input>(codec: BodyCodec<Input> | undefined, body: Input, client: Strictness): EncodedBody {
+  if (codec === undefined) return encodeText(toJsonBody(body, 'body', client));
   if (codec !== (textCodec as unknown)) return encodeBytes(codec.encode(body));
   // The API carries text as it is, so converting it to bytes and back would change only unpaired surrogates.
   if (typeof body === 'string' && body.isWellFormed()) return encodeText(body);

@@ -1,31 +1,35 @@
 /** Encodes a body as JSON, and refuses values whose content JSON would drop. */
 import { types } from 'node:util';
-import { warnOnce } from '../base/errors.js';
+import { LENIENT, reportMistake, type Strictness } from '../base/mistakes.js';
 
 /** What JSON makes of the values that it cannot represent. A text without these needs no further check. */
 const TRACES_OF_LOSS = /\{\}|null/;
 /**
  * The types that are refused anywhere in a body. Other nested values that JSON stores as `{}`, such as an Error, get
- * a warning instead, because release 0.2.0 accepted them.
+ * a warning in a lenient client, because release 0.2.0 accepted them.
  */
 const CONTAINERS = ['Promise', 'Set', 'Map', 'ArrayBuffer'];
 
-/** Returns the JSON text of a body, or of what `name` says. Throws a TypeError that names what JSON cannot represent. */
-export function toJsonBody(value: unknown, name = 'body'): string {
+/**
+ * Returns the JSON text of a body, or of what `name` says. Throws a TypeError that names what JSON cannot represent, and
+ * reports a value that would arrive changed as a mistake.
+ */
+export function toJsonBody(value: unknown, name = 'body', client = LENIENT): string {
   if (ArrayBuffer.isView(value)) {
     const remedy = name === 'body' ? 'open the queue with { codec: bytesCodec }' : 'convert them to base64';
     throw new TypeError(`bytes are not JSON: ${remedy}`);
   }
   const text: string | undefined = JSON.stringify(value);
   if (text === undefined) throw new TypeError(`JSON has no value of type ${typeof value}`);
-  if (TRACES_OF_LOSS.test(text)) checkContent(value, [name]);
+  if (TRACES_OF_LOSS.test(text)) checkContent(value, [name], client);
   return text;
 }
 
-function checkContent(given: unknown, path: string[]): void {
+function checkContent(given: unknown, path: string[], client: Strictness): void {
   const value = hasToJson(given) ? given.toJSON(path.slice(1).at(-1) ?? '') : given;
   if ((typeof value === 'number' && !Number.isFinite(value)) || (value === null && types.isDate(given))) {
-    warnOnce('null in a body', `${path.join('.')} is ${given}, which JSON stores as null`);
+    const problem = `${path.join('.')} is ${given}, which JSON stores as null`;
+    reportMistake(client, 'null in a body', `${problem}: pass a valid value, null or a string`, problem);
   }
   if (typeof value !== 'object' || value === null || types.isTypedArray(value) || types.isBoxedPrimitive(value)) return;
   const keys = Object.keys(value);
@@ -35,15 +39,15 @@ function checkContent(given: unknown, path: string[]): void {
     const remedy = kind === 'Promise' ? 'await it' : 'convert it to an array, an object or a string, or use a codec';
     const problem = `${path.join('.')} has the type ${kind}, which JSON stores as {}: ${remedy}`;
     if (path.length === 1 || CONTAINERS.includes(kind)) throw new TypeError(problem);
-    warnOnce('empty object in a body', problem);
+    reportMistake(client, 'empty object in a body', problem);
   }
   if (kind === 'Object' && keys.length === 0 && isInstance(value)) {
     const problem = `${path.join('.')} is an instance of a class without own properties, which JSON stores as {}`;
-    warnOnce(`instance as a ${path[0]}`, `${problem}: give it a toJSON method`);
+    reportMistake(client, `instance as a ${path[0]}`, `${problem}: give it a toJSON method`);
   }
   for (const key of keys) {
     path.push(key);
-    checkContent(Reflect.get(value, key), path);
+    checkContent(Reflect.get(value, key), path, client);
     path.pop();
   }
 }

@@ -1,9 +1,11 @@
 /** Converts what a handler has returned, thrown or reported to the fields of a request. */
+
 import { describeError, describeStacks } from '../../common/text/describe.js';
 import { cutText, LOG_HEADING, STACK_HEADING } from '../../common/text/error_text.js';
 import { errorMessage } from '../../errors.js';
 import { argumentError, PhxQueueError } from '../base/errors.js';
 import { ERROR_BYTES_MAX, PROGRESS_BYTES_MAX, REASON_BYTES_MAX, RESULT_BYTES_MAX } from '../base/limits.js';
+import { isReportedMistake, LENIENT } from '../base/mistakes.js';
 import { toJsonBody } from '../formats/json_body.js';
 
 /** The part of an attempt's log that its error keeps. */
@@ -11,11 +13,16 @@ const LOG_BYTES_MAX = 3 * 1024;
 
 /**
  * The fields with which an ack stores a value as its result. A value that cannot be stored must not repeat the job, so
- * the ack then says why there is no result, and `onOmitted` gets the error.
+ * the ack then says why there is no result, and `onOmitted` gets the error. A strict client throws `invalid_argument`.
  */
-export function resultFields(value: unknown, onOmitted?: (error: PhxQueueError) => void): object | undefined {
+export function resultFields(
+  value: unknown,
+  onOmitted?: (error: PhxQueueError) => void,
+  client = LENIENT,
+): object | undefined {
   if (value === undefined) return undefined;
   const omit = (result_omitted: string, problem: string, cause?: unknown): object => {
+    if (client.is_strict) throw argumentError(`the result ${problem}: return a small JSON value, or nothing`, cause);
     onOmitted?.(
       new PhxQueueError('result_omitted', `the message is acknowledged, but its result ${problem}`, { cause }),
     );
@@ -23,8 +30,9 @@ export function resultFields(value: unknown, onOmitted?: (error: PhxQueueError) 
   };
   let result: string;
   try {
-    result = toJsonBody(value, 'result');
+    result = toJsonBody(value, 'result', client);
   } catch (cause) {
+    if (isReportedMistake(cause)) throw cause;
     return omit('not_encodable', `cannot be encoded: ${errorMessage(cause)}`, cause);
   }
   return Buffer.byteLength(result) <= RESULT_BYTES_MAX
@@ -57,10 +65,10 @@ export function withLog(reason: string, log: string): string {
 }
 
 /** Encodes the progress of a handler. Throws `invalid_argument`. */
-export function toProgress(value: unknown): string {
+export function toProgress(value: unknown, client = LENIENT): string {
   let text: string;
   try {
-    text = toJsonBody(value, 'progress');
+    text = toJsonBody(value, 'progress', client);
   } catch (cause) {
     throw argumentError(`the progress cannot be encoded: ${errorMessage(cause)}`, cause);
   }

@@ -15,6 +15,7 @@ import {
 import { dedupIdOfKind, KIND_HEADER } from '../../common/queue_api/message_fields.js';
 import { describeValue } from '../../common/text/describe.js';
 import { argumentError, PhxQueueError, strictOptions } from '../base/errors.js';
+import { LENIENT, type Strictness } from '../base/mistakes.js';
 import { ignoreOption } from '../base/options.js';
 import type { EncodedBody } from '../formats/body.js';
 import { formatInstant, toCamelName } from '../formats/wire.js';
@@ -108,23 +109,27 @@ export interface Outgoing {
 }
 
 /** Reads and checks the options of every kind of send. Throws `invalid_argument` or `message_too_large`. */
-export function toOutgoing({ body, body_base64, bytes, kind }: EncodedBody, options: MessageOptions): Outgoing {
-  const deliver_at = deliverAtOf(options);
-  const dedup_mode = dedupModeOf(options);
+export function toOutgoing(
+  { body, body_base64, bytes, kind }: EncodedBody,
+  options: MessageOptions,
+  client = LENIENT,
+): Outgoing {
+  const deliver_at = deliverAtOf(options, client);
+  const dedup_mode = dedupModeOf(options, client);
   const json = {
     body,
     body_base64,
     key: options.key ?? undefined,
-    headers: headersOf(options),
+    headers: headersOf(options, client),
     delay_ms: readField('delay_ms', options.delayMs),
-    deliver_at: deliver_at === undefined ? undefined : formatInstant('deliverAt', deliver_at),
+    deliver_at: deliver_at === undefined ? undefined : formatInstant('deliverAt', deliver_at, client),
     dedup_id: options.dedupId ?? undefined,
     // A server before release 0.4.0 does not know the field.
     dedup_mode: dedup_mode === 'window' ? undefined : dedup_mode,
-    max_delay_ms: maxDelayOf(options),
-    priority: priorityOf(options),
-    tenant: tenantOf(options),
-    retry: retryOf(options),
+    max_delay_ms: maxDelayOf(options, client),
+    priority: priorityOf(options, client),
+    tenant: tenantOf(options, client),
+    retry: retryOf(options, client),
   };
   checkFields(json, SDK_ERRORS);
   if (kind !== undefined) {
@@ -161,11 +166,14 @@ export function toDedupIdOfKind(kind: string, dedupId: string): string {
  * Copies the options, with headers that the caller may add to. A spread would lose the options that are inherited, such
  * as the getters of a class, and the entries of a `Map`.
  */
-export function copyOptions(options: MessageOptions): MessageOptions & { readonly headers: Record<string, string> } {
+export function copyOptions(
+  options: MessageOptions,
+  client = LENIENT,
+): MessageOptions & { readonly headers: Record<string, string> } {
   const { key, delayMs, dedupId, dedupMode, maxDelayMs, priority, tenant } = options;
   const deliverAt = options.deliverAt instanceof Date ? new Date(options.deliverAt) : options.deliverAt;
   const retry = copyRetry(options.retry);
-  const headers = headersOf(options) ?? {};
+  const headers = headersOf(options, client) ?? {};
   const copy = { key, headers, delayMs, deliverAt, dedupId, dedupMode, maxDelayMs, retry, priority, tenant };
   return copy satisfies Record<keyof MessageOptions, unknown>;
 }
@@ -174,10 +182,10 @@ export function copyOptions(options: MessageOptions): MessageOptions & { readonl
  * Reads the tenant. A value of another type is ignored, except beside a `dedupId`, where the check refuses it: the ids
  * of different customers would collide.
  */
-export function tenantOf({ tenant: given, dedupId }: MessageOptions): string | undefined {
+export function tenantOf({ tenant: given, dedupId }: MessageOptions, client = LENIENT): string | undefined {
   const tenant = readField('tenant', given) as string | undefined;
   if (tenant === undefined || typeof tenant === 'string' || (dedupId ?? undefined) !== undefined) return tenant;
-  return ignoreOption('tenant', tenant, 'a string');
+  return ignoreOption('tenant', tenant, 'a string', client);
 }
 
 /**
@@ -190,29 +198,31 @@ export function scopedKeyOf({ json }: Outgoing): string | undefined {
 }
 
 /** Release 0.2.0 ignored this option, so a program may have its own kind of priority, such as 'high'. */
-function priorityOf(options: MessageOptions): unknown {
+function priorityOf(options: MessageOptions, client: Strictness): unknown {
   const priority = readField('priority', options.priority);
   return priority === undefined || typeof priority === 'number'
     ? priority
-    : ignoreOption('priority', priority, 'a number');
+    : ignoreOption('priority', priority, 'a number', client);
 }
 
 /** `is_late && date` gives false, which release 0.4.0 accepted. */
-function deliverAtOf({ deliverAt }: MessageOptions): Date | number | undefined {
-  return typeof deliverAt === 'boolean' ? ignoreOption('deliverAt', deliverAt, 'a Date') : (deliverAt ?? undefined);
+function deliverAtOf({ deliverAt }: MessageOptions, client: Strictness): Date | number | undefined {
+  return typeof deliverAt === 'boolean'
+    ? ignoreOption('deliverAt', deliverAt, 'a Date', client)
+    : (deliverAt ?? undefined);
 }
 
-function dedupModeOf(options: MessageOptions): string | undefined {
+function dedupModeOf(options: MessageOptions, client: Strictness): string | undefined {
   const mode = readField('dedup_mode', options.dedupMode);
   if (mode === '') return undefined;
-  return mode === undefined || typeof mode === 'string' ? mode : ignoreOption('dedupMode', mode, 'a string');
+  return mode === undefined || typeof mode === 'string' ? mode : ignoreOption('dedupMode', mode, 'a string', client);
 }
 
-function maxDelayOf(options: MessageOptions): unknown {
+function maxDelayOf(options: MessageOptions, client: Strictness): unknown {
   const delay = readField('max_delay_ms', options.maxDelayMs);
   if (delay === '') return undefined;
   const is_meant = delay === undefined || typeof delay === 'number' || typeof delay === 'string';
-  return is_meant ? delay : ignoreOption('maxDelayMs', delay, 'a number');
+  return is_meant ? delay : ignoreOption('maxDelayMs', delay, 'a number', client);
 }
 
 /** The copy keeps unknown names, so that `retryOf` refuses them. */
@@ -223,10 +233,10 @@ function copyRetry(given: MessageOptions['retry']): MessageOptions['retry'] {
   return { maxAttempts, backoffMinMs, backoffMaxMs, ...retry };
 }
 
-function retryOf(options: MessageOptions): UncheckedFields['retry'] {
+function retryOf(options: MessageOptions, client: Strictness): UncheckedFields['retry'] {
   const retry = asRecord(options.retry);
   if (retry === undefined) return undefined;
-  if (!isRecord(retry)) return ignoreOption('retry', retry, 'an object such as { maxAttempts: 3 }');
+  if (!isRecord(retry)) return ignoreOption('retry', retry, 'an object such as { maxAttempts: 3 }', client);
   const { maxAttempts, backoffMinMs, backoffMaxMs } = strictOptions<NonNullable<MessageOptions['retry']>>(
     'retry',
     RETRY_NAMES,
@@ -241,11 +251,11 @@ function retryOf(options: MessageOptions): UncheckedFields['retry'] {
 }
 
 /** Returns a copy, whose values `checkHeaders` checks. */
-function headersOf(options: MessageOptions): Record<string, string> | undefined {
+function headersOf(options: MessageOptions, client: Strictness): Record<string, string> | undefined {
   const headers = asRecord(options.headers);
   if (headers === undefined) return undefined;
   if (isRecord(headers) || Array.isArray(headers)) return { ...headers } as Record<string, string>;
-  return ignoreOption('headers', headers, 'an object or a Map');
+  return ignoreOption('headers', headers, 'an object or a Map', client);
 }
 
 /**

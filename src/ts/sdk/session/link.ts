@@ -88,6 +88,11 @@ export class QueueLink {
     );
   }
 
+  /** Whether a receive has shown that the queue has the setting `stable_keys`. */
+  get has_stable_keys(): boolean {
+    return this.#declaration.is_declared;
+  }
+
   async #lease(request: ReceiveRequest, signal: AbortSignal, subscriber?: Subscriber): Promise<Lease[]> {
     const body = { request_id: newId(), ...request };
     const first = { repeated: false, ...body };

@@ -227,7 +227,7 @@ export class Session {
 
   /** See `Client.close`. A later call can set a shorter `timeoutMs`. */
   close(options?: CloseOptions): Promise<void> {
-    const timeoutMs = closeTimeoutOf(options);
+    const timeoutMs = closeTimeoutOf(options, this);
     const stopped = Promise.all([...this.workers].map((worker) => worker.stop({ timeoutMs })));
     this.#closing ??= this.#close(stopped);
     void this.#endAfter(timeoutMs);

@@ -7,6 +7,11 @@ import { PhxQueueError } from '../base/errors.js';
 export class StableKeysDeclaration {
   #fields: { readonly stable_keys?: true } = {};
 
+  /** Whether the queue has asked for the field, which it does if it has the setting. */
+  get is_declared(): boolean {
+    return this.#fields.stable_keys === true;
+  }
+
   /** Runs a receive with the fields that it must add, and runs it again if the queue has refused it for lack of the declaration. */
   async run<Result>(receive: (fields: object, is_second: boolean) => Promise<Result>): Promise<Result> {
     const fields = this.#fields;

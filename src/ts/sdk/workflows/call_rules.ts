@@ -1,12 +1,15 @@
 /** Finds the wrong uses of steps, such as a name that is used twice or a wait that lacks its `await`. */
+
 import { errorMessage } from '../../errors.js';
 import { argumentError, type PhxQueueError } from '../base/errors.js';
 import type { Lease } from '../leases/lease.js';
 import type { Call } from './call.js';
 import { checkingArguments, isMistake, mistake } from './errors.js';
-import { type FailureLog, isKept } from './failure_log.js';
+import { type FailureLog, isFinal, isKept } from './failure_log.js';
 import type { Entry, Journal } from './journal.js';
+import { adviseStableKeys } from './key_advice.js';
 import type { StepSource } from './source.js';
+import type { Stop } from './stop.js';
 import { checkName } from './values.js';
 
 /** The kinds of entries that stand for a value. A worker of a later release may record others. */
@@ -34,7 +37,7 @@ export class CallRules {
   #has_succeeded = false;
   /** Reports that the handler has continued after its suspension. */
   #reportLate: ((call: Call | undefined, cause?: unknown) => void) | undefined;
-  /** The number of failures that `warnOfUnrecordedFailure` has looked at. */
+  /** The number of failures that `checkUnrecordedFailure` has looked at. */
   #checked_failures = 0;
 
   constructor(source: StepSource, lease: Lease, failures: FailureLog) {
@@ -57,6 +60,8 @@ export class CallRules {
   register(call: Call, journal: Journal): Entry | undefined {
     const { name, kind, parent } = call;
     if (parent?.timeout !== undefined) throw parent.timeout;
+    if (this.#lease.handler.fatal_error !== undefined) throw this.#lease.handler.fatal_error;
+    if (this.#source.session.is_strict && !this.has_names) adviseStableKeys(this.#source, this.#lease);
     checkingArguments(() => checkName(kind === 'signal' ? kind : 'step', name));
     if (kind === 'spawn' && parent !== undefined) throw mistake(`step "${name}" cannot spawn inside another step`);
     if (kind !== 'run' && kind !== 'spawn') this.checkPlace(call, kind === 'continue' ? 'end the run' : 'wait');
@@ -104,9 +109,20 @@ export class CallRules {
       this.#missing_await ??= mistake(`step "${name}" lacks its await: await it before the next step`);
   }
 
-  /** Throws if the handler has passed a wait without awaiting it. */
-  checkAwaits(): void {
-    if (this.#missing_await !== undefined) throw this.#missing_await;
+  /** Throws if the handler has passed a wait without awaiting it, or has met an error that it may not catch. */
+  checkMayProceed(): void {
+    const error = this.#lease.handler.fatal_error ?? this.#missing_await;
+    if (error !== undefined) throw error;
+  }
+
+  /**
+   * Returns whether a call has failed because it is invalid. A strict client then makes a dead letter even if the
+   * handler catches the error, because the handler would skip the step, or compensate for one that has succeeded.
+   */
+  noteIfInvalid(error: unknown): boolean {
+    if (!isMistake(error) || isFinal(error, false)) return false;
+    if (this.#source.session.is_strict) this.#lease.handler.fatal_error ??= error;
+    return true;
   }
 
   /**
@@ -129,8 +145,8 @@ export class CallRules {
     return this.#refused.has(call);
   }
 
-  /** Warns once if the handler continues after a failure that a later run may not see. */
-  warnOfUnrecordedFailure(next: Call): void {
+  /** Warns once if the handler continues after a failure that a later run may not see. A strict client stops the run. */
+  checkUnrecordedFailure(next: Call, stop: Stop): void {
     if (next.parent !== undefined || this.#checked_failures >= this.#failures.count) return;
     const failure = this.#failures
       .since(this.#checked_failures)
@@ -138,6 +154,12 @@ export class CallRules {
     this.#checked_failures = failure === undefined ? this.#failures.count : Number.POSITIVE_INFINITY;
     if (failure === undefined || this.#lease.abort_reason !== undefined || !this.#lease.may_ack) return;
     const { session, queue, id } = this.#source;
+    if (session.is_strict) {
+      const { call, error } = failure;
+      const problem = `step "${next.name}" cannot follow the temporary failure of step "${call.name}" (${errorMessage(error)})`;
+      const remedy = 'give that step the option retry, or catch the error inside it';
+      throw stop.fail(argumentError(`${problem}, because a later run would try that again: ${remedy}`, error));
+    }
     const line =
       'handler continues after a failure that is not recorded, so a later run may differ: give the step a retry';
     session.logger.warn({ queue, id, step: failure.call.name }, line);

@@ -347,7 +347,7 @@ export class Execution implements WorkflowRun {
     this.#starts.noteCall(call);
     if (this.#ending?.has_thrown !== true) {
       this.#failures.recordIn(call.parent, call);
-      this.#rules.warnOfUnrecordedFailure(call);
+      this.#rules.checkUnrecordedFailure(call, this.#stop);
     }
     return perform(call);
   }
@@ -411,7 +411,7 @@ export class Execution implements WorkflowRun {
     // An action needs its nested steps in order to finish.
     if (call.parent === undefined) this.#checkMayContinue(call);
     else this.checkLease();
-    this.#rules.checkAwaits();
+    this.#rules.checkMayProceed();
     this.journal.reserve(call.name);
     return this.actions.create(call);
   }
@@ -453,7 +453,7 @@ export class Execution implements WorkflowRun {
       call.reject(error, !this.#lease.is_kept);
     };
     // A wrong call fails at the same point of every run.
-    if (isMistake(error) && !isFinal(error, false)) deliver();
+    if (this.#rules.noteIfInvalid(error)) deliver();
     else this.#order.addFailure(deliver);
   }
 
@@ -575,7 +575,7 @@ export class Execution implements WorkflowRun {
     const was_running = this.#ending === undefined;
     try {
       this.checkLease();
-      this.#rules.checkAwaits();
+      this.#rules.checkMayProceed();
       await this.#recordFailures();
       const reply = await this.#writer.write('suspend', toSuspension(asked));
       if (!reply.suspended) {

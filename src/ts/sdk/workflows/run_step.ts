@@ -1,14 +1,17 @@
 /** `step.run`: the attempts of one action, and the record of its value. */
+
 import { stepKey } from '../../common/queue_api/identity.js';
 import { RETRY_FIELDS } from '../../common/queue_api/message_fields.js';
 import { describeValue } from '../../common/text/describe.js';
 import { errorMessage } from '../../errors.js';
 import { argumentError, isNonRetryable, NonRetryableError, PhxQueueError } from '../base/errors.js';
-import { checkRange, DELAY_MS_MAX } from '../base/limits.js';
+import { checkRange, DELAY_MS_MAX, STEP_VALUE_BYTES_MAX } from '../base/limits.js';
+import { isReportedMistake, type Strictness } from '../base/mistakes.js';
 import { OptionReader, readTimeout } from '../base/options.js';
 import { isAbortError } from './abort.js';
 import { type Action, type Call, outerOf } from './call.js';
 import {
+  asMistake,
   checkingArguments,
   isMistake,
   mistake,
@@ -47,9 +50,10 @@ export async function runStep(
   options: RunOptions | undefined,
 ): Promise<EntryJson> {
   const { name } = call;
+  const { session } = execution.source;
   if (typeof work !== 'function') throw mistake(`step.run needs a function, not ${describeValue(work)}`);
   const { retry, timeout_ms, abortable } =
-    options === undefined ? NO_OPTIONS : checkingArguments(() => readOptions(options));
+    options === undefined ? NO_OPTIONS : checkingArguments(() => readOptions(options, session));
   call.is_abortable &&= abortable;
   call.failed_attempts = execution.journal.failedAttempts(name);
   const final_error = execution.journal.finalErrorOf(name);
@@ -61,8 +65,9 @@ export async function runStep(
     : withRetries(execution, call, retry, attempt));
   let text: string | undefined;
   try {
-    text = encodeValue(`step "${name}"`, returned);
+    text = encodeValue(`step "${name}"`, returned, STEP_VALUE_BYTES_MAX, session);
   } catch (error) {
+    if (isReportedMistake(error)) throw asMistake(error);
     // Each retry would repeat the action's effect, and then fail in the same way.
     const failure = new NonRetryableError(errorMessage(error));
     throw retry === undefined ? failure : toStepFailure(name, failure);
@@ -116,9 +121,12 @@ async function withRetries(
   }
 }
 
-function readOptions(options: RunOptions): { retry: Retry | undefined; timeout_ms: number; abortable: boolean } {
-  const read = RUN_OPTIONS.read(options);
-  const timeout_ms = readTimeout('timeoutMs', read.timeoutMs, Number.POSITIVE_INFINITY);
+function readOptions(
+  options: RunOptions,
+  client: Strictness,
+): { retry: Retry | undefined; timeout_ms: number; abortable: boolean } {
+  const read = RUN_OPTIONS.read(options, client);
+  const timeout_ms = readTimeout('timeoutMs', read.timeoutMs, Number.POSITIVE_INFINITY, client);
   const { abortable = true } = read;
   if (typeof abortable !== 'boolean')
     throw argumentError(`abortable must be true or false, not ${describeValue(abortable)}`);

@@ -1,8 +1,10 @@
 /** The names and values of steps and signals, as the HTTP API takes them. */
+
 import { describeValue } from '../../common/text/describe.js';
 import { errorMessage } from '../../errors.js';
 import { argumentError, PhxQueueError } from '../base/errors.js';
 import { KEY_BYTES_MAX, STEP_VALUE_BYTES_MAX } from '../base/limits.js';
+import { isReportedMistake, LENIENT } from '../base/mistakes.js';
 import { toJsonBody } from '../formats/json_body.js';
 
 /** Throws `invalid_argument` unless the journal can store the name unchanged. */
@@ -16,12 +18,18 @@ export function checkName(kind: 'step' | 'signal', name: string): void {
 }
 
 /** Returns the JSON text of the value of a step or signal, which `owner` names in errors. */
-export function encodeValue(owner: string, value: unknown, bytes_max = STEP_VALUE_BYTES_MAX): string | undefined {
+export function encodeValue(
+  owner: string,
+  value: unknown,
+  bytes_max = STEP_VALUE_BYTES_MAX,
+  client = LENIENT,
+): string | undefined {
   if (value === undefined) return undefined;
   let text: string;
   try {
-    text = toJsonBody(value, 'value');
+    text = toJsonBody(value, 'value', client);
   } catch (cause) {
+    if (isReportedMistake(cause)) throw cause;
     throw argumentError(`the value of ${owner} cannot be encoded: ${errorMessage(cause)}`, cause);
   }
   const bytes = Buffer.byteLength(text);

@@ -1,0 +1,234 @@
+/** The calls that a strict client refuses, and that a lenient client in the same process carries out. */
+import test from 'ava';
+import {
+  type Client,
+  createClient,
+  type Message,
+  PhxQueueError,
+  type Queue,
+  textCodec,
+} from '../../../../src/ts/index.js';
+import { hasWarned } from '../../../../src/ts/sdk/base/errors.js';
+import { untilIdle } from '../../../../src/ts/testing.js';
+import { addGateway } from '../../../gateway/fixture.js';
+import { StoreCluster } from '../../../store/store_fixture.js';
+import { like } from '../../../support/like.js';
+import { nodeInProcess } from '../../../support/node.js';
+import { LENIENT_PROPOSE_LIMITS } from '../../../support/topic_settings.js';
+import { until } from '../../../support/waiting.js';
+import { all, newName, open } from '../fixture.js';
+import { openPair, untyped } from './fixture.js';
+
+const url = await nodeInProcess();
+
+class Secret {
+  readonly #value = 1;
+  get value(): number {
+    return this.#value;
+  }
+}
+
+const ANY = { '~standard': { validate: (value: unknown) => ({ value }) } };
+const ANY_LATER = { '~standard': { validate: async (value: unknown) => ({ value }) } };
+const ONE_WAY = { encode: () => Buffer.from('1'), decode: () => JSON.parse('') };
+const HOURLY = { everyMs: 3_600_000, body: 1 };
+const FILTERED = ['new', 'default'].map((name) => ({ name, kinds: ['a'] }));
+const idle = (): void => undefined;
+
+/** The queue has one message, which is leased, and has the `dedupId` "first". */
+type Call = (queue: Queue, given: { client: Client; message: Message }) => unknown;
+
+// biome-ignore format: the title and the error of a mistake share a line.
+const MISTAKES: readonly [title: string, refusal: RegExp, call: Call][] = [
+  ['a misspelt option of a send', /"dedupID"; did you mean "dedupId"/, (q) => q.send(1, untyped({ dedupID: 'a' }))],
+  ['a foreign option of a send', /"customer"; remove it, or use one of/, (q) => q.send(1, untyped({ customer: 1 }))],
+  ['options that are no object', /options of send must be an object/, (q) => q.send(1, untyped('key'))],
+  ['a misspelt field in a batch', /"dedupID"/, (q) => q.sendBatch([{ body: 1 }, untyped({ body: 2, dedupID: 'a' })])],
+  ['an option of a batch', /sendBatch option "priority"/, (q) => q.sendBatch([{ body: 1 }], untyped({ priority: 1 }))],
+  ['a priority of another type', /^priority must be/, (q) => q.send(1, untyped({ priority: 'high' }))],
+  ['a priority of another type in a batch', /^priority must be/,
+    (q) => q.sendBatch([untyped({ body: 1, priority: 'high' })])],
+  ['a priority beside an asynchronous schema', /^priority must be/,
+    (q) => q.kind('k', { schema: ANY_LATER }).send(1, untyped({ priority: 'high' }))],
+  ['a tenant of another type', /^tenant must be/, (q) => q.send(1, untyped({ tenant: {} }))],
+  ['a retry of another type', /^retry must be/, (q) => q.send(1, untyped({ retry: 3 }))],
+  ['headers of another type', /^headers must be/, (q) => q.send(1, untyped({ headers: 'a' }))],
+  ['a dedupMode of another type', /^dedupMode must be/, (q) => q.send(1, untyped({ dedupMode: 1 }))],
+  ['a maxDelayMs of another type', /^maxDelayMs must be/, (q) => q.send(1, untyped({ maxDelayMs: true }))],
+  ['a deliverAt of another type', /^deliverAt must be/, (q) => q.send(1, untyped({ deliverAt: true }))],
+  ['a deliverAt in seconds', /not seconds/, (q) => q.send(1, { deliverAt: 1_800_000_000 })],
+  ['NaN in a body', /^body.cents is NaN/, (q) => q.send({ cents: Number.NaN })],
+  ['an invalid Date in the body of a kind', /^body.0 is Invalid Date/, (q) => q.kind('k').send([new Date('')])],
+  ['an Error in a body', /^body.error has the type Error/, (q) => q.send({ error: new Error('a') })],
+  ['private fields in a body', /toJSON/, (q) => q.send(new Secret())],
+  ['a codec that cannot decode', /leave out decode/, (q) => q.kind('k', { codec: ONE_WAY, schema: ANY }).send(1)],
+  ['a field of a source\'s message', /"dedupID"/,
+    (q) => q.source('s').send([untyped({ body: 1, dedupID: 'a' })], { firstSequence: 1 })],
+  ['a priority in a source\'s message', /priority must be/,
+    (q) => q.source('s').send([untyped({ body: 1, priority: 'high' })], { firstSequence: 1 })],
+  ['NaN in a schedule', /^body is NaN/, (q) => q.schedule('s', { ...HOURLY, body: Number.NaN })],
+  ['a priority in a schedule', /^priority must be/, (q) => q.schedule('s', untyped({ ...HOURLY, priority: 'high' }))],
+  ['an option of queue()', /"shema"/, (q, { client }) => client.queue(q.name, untyped({ shema: ANY }))],
+  ['an option of a receive', /"wait"/, (q) => q.receive(untyped({ wait: 1 }))],
+  ['an option of a worker', /"concurency"/, (q) => q.work(idle, untyped({ concurency: 2 })).close()],
+  ['an option of a batch worker', /"sise"/, (q) => q.workBatch(idle, untyped({ sise: 2 })).close()],
+  ['an onError that is no function', /^onError must be/,
+    (q) => q.workKinds([q.kind('k').handledBy(idle)], untyped({ onError: 1 })).close()],
+  ['a time limit with a unit', /^timeoutMs must be/, (q) => q.work(idle, untyped({ timeoutMs: '5s' })).close()],
+  ['a negative prefetch', /^prefetch must be/, (q) => q.work(idle, { prefetch: -1 }).close()],
+  ['a leaseThread of another type', /^leaseThread must be/, (q) => q.work(idle, untyped({ leaseThread: 0 })).close()],
+  ['an onAbort of another type', /^onAbort must be/, (q) => q.work(idle, untyped({ onAbort: idle })).close()],
+  ['NaN as the limit of a worker\'s close', /^timeoutMs must be/, (q) => q.work(idle).close({ timeoutMs: Number.NaN })],
+  ['an option of a client\'s close', /"timeout"/, (_, { client }) => client.close(untyped({ timeout: 1 }))],
+  ['a group for get', /^get has no option group/,
+    (q, { message }) => Reflect.apply(q.get, q, [message.id, { group: 'a' }])],
+  ['a field of a selector', /"tennant"/, (q) => q.get(untyped({ dedupId: 'first', tennant: 'a' }))],
+  ['a misspelt group in a selector', /group of the selector/,
+    (q) => q.abort(untyped({ dedupId: 'first', group: 'audti' }))],
+  ['an option of a signal', /"untilread"/,
+    (q, { message }) => q.signal(message.id, 's', 1, untyped({ untilread: true }))],
+  ['Infinity in a signal', /^value is Infinity/, (q, { message }) => q.signal(message.id, 's', 1 / 0)],
+  ['an option of tenants', /"max"/, (q) => q.group().tenants(untyped({ max: 1 }))],
+  ['a replay since a time in seconds', /not seconds/, (q) => q.group().replay(1_800_000_000)],
+  ['an option of an ack', /"results"/, (_, { message }) => message.ack(untyped({ results: 1 }))],
+  ['NaN in the result of an ack', /^result is NaN/, (_, { message }) => message.ack({ result: Number.NaN })],
+  ['a result that is too large', /^the result exceeds/,
+    (_, { message }) => message.ack({ result: 'a'.repeat(2 ** 20) })],
+  ['an option of a nack', /"delay"/, (_, { message }) => message.nack(untyped({ delay: 1 }))],
+  ['an option of postpone', /"holds"/, (_, { message }) => message.postpone(1, untyped({ holds: 'group' }))],
+  ['NaN as progress', /progress is NaN/, (_, { message }) => message.progress(0 / 0)],
+  ['an option of sendOnAck', /"dedupID"/, (q, { message }) => message.sendOnAck(q, 1, untyped({ dedupID: 'a' }))],
+  ['headers of sendOnAck', /^headers must be/, (q, { message }) => message.sendOnAck(q, 1, untyped({ headers: 1 }))],
+  ['a setting that keep leaves different', /another value of strictOrder/,
+    (q, { client }) => client.createQueue(q.name, { strictOrder: true, ifExists: 'keep' })],
+  ['stableKeys that keep leaves off', /another value of stableKeys/,
+    (q, { client }) => client.createQueue(q.name, { stableKeys: true, ifExists: 'keep' })],
+  ['a group that keep leaves out', /lacks one of the given groups/,
+    (q, { client }) => client.createQueue(q.name, { groups: ['audit'], ifExists: 'keep' })],
+  ['a filter that keep leaves different', /has other kinds/,
+    (q, { client }) => client.createQueue(q.name, { groups: FILTERED, ifExists: 'keep' })],
+  ['a group.create that removes an override', /remove the overrides maxAttempts/,
+    (q) => q.group().create({ leaseMs: 900_000 })],
+];
+
+/** Everything that one of the calls could change. */
+async function stateOf(queue: Queue, id: string): Promise<unknown> {
+  const { sent, groups } = await queue.info();
+  const [{ dueAt, ...status } = { dueAt: undefined }] = (await queue.get(id)).groups;
+  const settings = groups.map(({ name, maxAttempts, leaseMs }) => [name, maxAttempts, leaseMs]);
+  return { sent, settings, status, schedules: await queue.schedules() };
+}
+
+for (const [title, refusal, call] of MISTAKES) {
+  test(`only a strict client refuses ${title}`, async (t) => {
+    const { clients, lenient, strict } = await openPair(t, url);
+    await lenient.group().update({ maxAttempts: 9 });
+    const { id } = await lenient.send(0, { dedupId: 'first' });
+    const [refused] = await strict.receive();
+    const before = await stateOf(lenient, id);
+    const refuse = async (): Promise<void> => {
+      const attempt = async () => call(strict, { client: clients.strict, message: untyped(refused) });
+      const error = await t.throwsAsync(attempt, {
+        instanceOf: PhxQueueError,
+        code: 'invalid_argument',
+        message: refusal,
+      });
+      t.notRegex(error.message, /ignore/);
+    };
+    await refuse();
+    await refuse();
+    t.deepEqual(await stateOf(lenient, id), before);
+    await clients.strict.close();
+    const [message] = await lenient.receive();
+    await t.notThrowsAsync(async () => call(lenient, { client: clients.lenient, message: untyped(message) }));
+  });
+}
+
+test('a strict client refuses a name of which a lenient one has just warned', async (t) => {
+  const { lenient, strict } = await openPair(t, url);
+  const options = untyped({ dedupID: 'a' });
+  await lenient.send(1, options);
+  await t.throwsAsync(strict.send(2, options), { code: 'invalid_argument' });
+  await lenient.send(3, options);
+  await strict.send(4, { dedupId: 'a' });
+  like(t, await strict.info(), { sent: 3 });
+});
+
+test('a strict client checks its own options, and those of result and untilIdle', async (t) => {
+  for (const wrong of [{ apikey: 'a' }, { timeoutMs: '5s' }, { failoverMs: -1 }, { transport: 'ws' }, { logger: 1 }]) {
+    t.throws(() => createClient(url, untyped({ strict: 'true', ...wrong })), { code: 'invalid_argument' });
+    await t.throwsAsync(open(t, url, untyped({ strict: true, ...wrong })), { code: 'invalid_argument' });
+    await createClient(url, untyped({ strict: false, ...wrong })).close();
+  }
+  const { clients, strict } = await openPair(t, url);
+  await t.throwsAsync(strict.result('id', untyped({ timeout: 1 })), { message: /result option "timeout"/ });
+  await t.throwsAsync(untilIdle(clients.strict, untyped({ timeout: 1 })), { message: /untilIdle option "timeout"/ });
+});
+
+test('a strict group.create changes a group if that removes no override, or if it says replace', async (t) => {
+  const { strict } = await openPair(t, url);
+  const group = strict.group('audit');
+  await group.create({ maxAttempts: 5, strictOrder: true });
+  await group.create({ leaseMs: 1_000 });
+  await strict.update({ maxAttempts: 2 });
+  like(t, await group.info(), { maxAttempts: 5, leaseMs: 1_000, strictOrder: true });
+  like(t, await group.create({ ifExists: 'replace' }), { maxAttempts: 2 });
+});
+
+test('a strict client gives stableKeys only to a queue that it creates without that setting', async (t) => {
+  const { clients, lenient } = await openPair(t, url);
+  const hasKeys = async (name: string, options?: object) =>
+    (await (await clients.strict.createQueue(name, options)).info()).stableKeys;
+  for (const ifExists of ['fail', 'keep', 'update']) {
+    const name = newName();
+    t.deepEqual([await hasKeys(name, { ifExists }), await hasKeys(name, { ifExists })], [true, true]);
+    t.false(await hasKeys(lenient.name, { ifExists }));
+  }
+  t.false(await hasKeys(lenient.name, { maxAttempts: 2, ifExists: 'update' }));
+  t.false(await hasKeys(newName(), { stableKeys: false }));
+});
+
+test('every client refuses an unknown option of a replay, a redrive, a drop and a purge', async (t) => {
+  const { lenient, strict } = await openPair(t, url);
+  await lenient.sendBatch([{ body: 1 }, { body: 2 }, { body: 3, key: 'k' }]);
+  const [done, dead] = await lenient.receive({ max: 2 });
+  await done?.ack();
+  await dead?.nack({ dead: true });
+  const unknown = { sort: 'mail' };
+  for (const queue of [lenient, strict]) {
+    const group = queue.group();
+    const calls = [
+      () => group.replay(0, untyped(unknown)),
+      () => queue.redriveDeadLetters({ all: true }, untyped(unknown)),
+      () => queue.redriveDeadLetters(untyped({ all: true, ...unknown })),
+      () => Reflect.apply(queue.dropDeadLetters, queue, [{ all: true }, unknown]),
+      () => queue.dropDeadLetters(untyped({ all: true, ...unknown })),
+      () => group.purge(untyped({ key: 'k', ...unknown })),
+      () => Reflect.apply(group.purge, group, [undefined, unknown]),
+    ];
+    for (const call of calls) await t.throwsAsync(call, { code: 'invalid_argument', message: /sort/ });
+    await t.throwsAsync(queue.redriveDeadLetters({ all: true }, untyped({ newKeys: 'no' })), {
+      code: 'invalid_argument',
+    });
+  }
+  like(t, await lenient.group().info(), { ready: 1, dead: 1 });
+  t.deepEqual(await Promise.all([{ all: true } as const].map(lenient.dropDeadLetters, lenient)), [1]);
+  t.deepEqual(await all(lenient.deadLetters()), []);
+});
+
+test('a strict client creates a queue without stableKeys at feature level 7', async (t) => {
+  const cluster = await StoreCluster.prepare(t, { replicas: 1, groups: 1, topic: LENIENT_PROPOSE_LIMITS });
+  const store = await cluster.startOne(0, { initial_level_max: 7 });
+  await until('the store is ready', () => store.ready().ok);
+  const client = await open(t, (await addGateway(t, cluster)).url, { strict: true });
+  t.false((await (await client.createQueue('implied')).info()).stableKeys);
+  await t.throwsAsync(client.createQueue('given', { stableKeys: true }), { code: 'upgrade_required' });
+});
+
+test('a lenient client warns of a setting that keep leaves different, and of a rounded integer', async (t) => {
+  const { clients, lenient } = await openPair(t, url);
+  await clients.lenient.createQueue(lenient.name, { dedupWindowMs: 1, ifExists: 'keep' });
+  await lenient.kind('k', { codec: textCodec }).send('9007199254740993');
+  await lenient.receive();
+  t.deepEqual(['kept dedup_window_ms', 'rounded integer in a body'].map(hasWarned), [true, true]);
+});
