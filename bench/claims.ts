@@ -1,6 +1,7 @@
 /**
- * `npm run bench -- claims`: the rate of a claim with work beside one without, in Node.js and in Python. The forms take
- * turns on one connection, and each claim inserts one row.
+ * `npm run bench -- claims`: the rate of a claim with work beside one without, in Node.js and in Python. A second table
+ * compares a claim that opens its transaction with one in the caller's. The forms take turns on one connection, and each claim
+ * inserts one row.
  */
 import { execFile } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
@@ -9,7 +10,7 @@ import pg from 'pg';
 import { PostgresServer } from '../harness/postgres.js';
 import { PYTHON } from '../harness/python.js';
 import { ServeCluster } from '../harness/serve_cluster.js';
-import { connect, type Queue } from '../src/ts/client.js';
+import { connect, type Message, type Queue } from '../src/ts/client.js';
 import { inbox, outbox } from '../src/ts/postgres.js';
 import { withCleanup } from './common/cleanup.js';
 import { fixed, printTable, whole } from './common/output.js';
@@ -21,13 +22,18 @@ type Rates = { with_work: number[]; without_work: number[] };
 
 const CLAIMS_PER_ROUND = 20;
 
+async function nextMessage(queue: Queue<number>): Promise<Message<number>> {
+  await queue.send(0);
+  const [message] = await queue.receive({ waitMs: 10_000 });
+  if (message === undefined) throw new Error('the queue has delivered no message');
+  return message;
+}
+
 async function measureNode(tx: pg.Client, queue: Queue<number>, batch: number, rounds: number): Promise<Rates> {
   const rates: Rates = { with_work: [], without_work: [] };
   const book = () => tx.query('insert into bookings values ($1)', ['note']);
   for (let round = 0; round < rounds; round += 1) {
-    await queue.send(round);
-    const [message] = await queue.receive({ waitMs: 10_000 });
-    if (message === undefined) throw new Error('the queue has delivered no message');
+    const message = await nextMessage(queue);
     const forms = ['with_work', 'without_work'] as const;
     for (const form of round % 2 === 0 ? forms : forms.toReversed()) {
       const start_ms = performance.now();
@@ -44,8 +50,37 @@ async function measureNode(tx: pg.Client, queue: Queue<number>, batch: number, r
   return rates;
 }
 
+/** Returns the rates of a claim that opens its transaction on a pool, and of one whose caller does that. */
+async function measureOwn(pool: pg.Pool, queue: Queue<number>, rounds: number): Promise<[number[], number[]]> {
+  const book = (tx: pg.PoolClient) => tx.query('insert into bookings values ($1)', ['note']);
+  const inOwn = (message: Message<number>) => inbox.claim(pool, message, book, randomUUID());
+  async function inCallers(message: Message<number>): Promise<void> {
+    const tx = await pool.connect();
+    await tx.query('begin');
+    await inbox.claim(tx, message, book, randomUUID());
+    await tx.query('commit');
+    tx.release();
+  }
+  const rates: [number[], number[]] = [[], []];
+  for (let round = 0; round < rounds; round += 1) {
+    const message = await nextMessage(queue);
+    for (const form of round % 2 === 0 ? ([0, 1] as const) : ([1, 0] as const)) {
+      const start_ms = performance.now();
+      for (let count = 0; count < CLAIMS_PER_ROUND; count += 1) await (form === 0 ? inOwn : inCallers)(message);
+      rates[form].push((1_000 * CLAIMS_PER_ROUND) / (performance.now() - start_ms));
+    }
+    await message.ack();
+  }
+  return rates;
+}
+
+function rowOf(name: string, first: number[], second: number[]): string[] {
+  return [name, whole(median(first)), whole(median(second)), fixed(medianRatio(first, second), 2)];
+}
+
 async function measure(database: string, url: string, rounds: number): Promise<void> {
   const [tx, client] = [new pg.Client(database), await connect(url)];
+  const pool = new pg.Pool({ connectionString: database, max: 1 });
   try {
     await tx.connect();
     await tx.query(`${outbox.installSql}; create table bookings (note text)`);
@@ -56,23 +91,18 @@ async function measure(database: string, url: string, rounds: number): Promise<v
       'pg, 10 in a transaction': await measureNode(tx, queue, 10, rounds),
       ...JSON.parse((await promisify(execFile)(PYTHON, args)).stdout),
     };
-    const rows = Object.entries(cases).map(([name, { with_work, without_work }]) => {
-      return [
-        name,
-        whole(median(with_work)),
-        whole(median(without_work)),
-        fixed(medianRatio(with_work, without_work), 2),
-      ];
-    });
+    const rows = Object.entries(cases).map(([name, rates]) => rowOf(name, rates.with_work, rates.without_work));
     printTable(['claims per second', 'with work', 'without', 'ratio'], rows);
+    const own = rowOf('pg', ...(await measureOwn(pool, queue, rounds)));
+    printTable(['claims per second', 'own transaction', "caller's", 'ratio'], [own]);
   } finally {
-    await Promise.all([tx.end(), client.close()]);
+    await Promise.all([tx.end(), pool.end(), client.close()]);
   }
 }
 
 const options = readOptions({
   subject: 'claims',
-  about: 'Compares the two forms of a claim.',
+  about: 'Compares the forms of a claim.',
   options: { rounds: '40' },
 });
 if (options !== null) {

@@ -14,12 +14,10 @@ export function open(url: string) {
     db,
     migrate: () => db.execute(outbox.installSql),
     book: (message: Message<string>) =>
-      db.transaction((tx) =>
-        inbox.claim(tx, message, async () => {
-          await tx.insert(bookings).values({ note: message.body });
-          await outbox.send(tx, 'receipts', message.body);
-        }),
-      ),
+      inbox.claim(db, message, async (tx) => {
+        await tx.insert(bookings).values({ note: message.body });
+        await outbox.send(tx, 'receipts', message.body);
+      }),
     close: () => db.$client.end(),
   };
 }

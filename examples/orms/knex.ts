@@ -10,12 +10,10 @@ export function open(url: string) {
     db,
     migrate: () => db.raw(outbox.installSql),
     book: (message: Message<string>) =>
-      db.transaction((tx) =>
-        inbox.claim(tx, message, async () => {
-          await tx('bookings').insert({ note: message.body });
-          await outbox.send(tx, 'receipts', message.body);
-        }),
-      ),
+      inbox.claim(db, message, async (tx) => {
+        await tx('bookings').insert({ note: message.body });
+        await outbox.send(tx, 'receipts', message.body);
+      }),
     close: () => db.destroy(),
   };
 }

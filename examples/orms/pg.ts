@@ -9,22 +9,11 @@ export function open(url: string) {
   return {
     db,
     migrate: () => outbox.install(db),
-    async book(message: Message<string>) {
-      const tx = await db.connect();
-      try {
-        await tx.query('begin');
-        await inbox.claim(tx, message, async () => {
-          await tx.query('insert into bookings (note) values ($1)', [message.body]);
-          await outbox.send(tx, 'receipts', message.body);
-        });
-        await tx.query('commit');
-      } catch (error) {
-        await tx.query('rollback');
-        throw error;
-      } finally {
-        tx.release();
-      }
-    },
+    book: (message: Message<string>) =>
+      inbox.claim(db, message, async (tx) => {
+        await tx.query('insert into bookings (note) values ($1)', [message.body]);
+        await outbox.send(tx, 'receipts', message.body);
+      }),
     close: () => db.end(),
   };
 }

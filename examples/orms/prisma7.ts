@@ -11,12 +11,10 @@ export function open(url: string) {
     db,
     migrate: () => db.$executeRawUnsafe(outbox.installSql),
     book: (message: Message<string>) =>
-      db.$transaction((tx) =>
-        inbox.claim(tx, message, async () => {
-          await tx.booking.create({ data: { note: message.body } });
-          await outbox.send(tx, 'receipts', message.body);
-        }),
-      ),
+      inbox.claim(db, message, async (tx) => {
+        await tx.booking.create({ data: { note: message.body } });
+        await outbox.send(tx, 'receipts', message.body);
+      }),
     close: () => db.$disconnect(),
   };
 }

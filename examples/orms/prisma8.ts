@@ -16,12 +16,10 @@ export function open(url: string) {
     db,
     migrate: () => outbox.install(pool),
     book: (message: Message<string>) =>
-      db.transaction((tx) =>
-        inbox.claim(tx, message, async () => {
-          await tx.execute(tx.raw.sql`insert into bookings (note) values (${message.body})`.affectedCount().build());
-          await outbox.send(tx, 'receipts', message.body);
-        }),
-      ),
+      inbox.claim(db, message, async (tx) => {
+        await tx.execute(tx.raw.sql`insert into bookings (note) values (${message.body})`.affectedCount().build());
+        await outbox.send(tx, 'receipts', message.body);
+      }),
     close: () => pool.end(),
   };
 }

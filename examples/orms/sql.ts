@@ -4,10 +4,6 @@ import pg from 'pg';
 import type { Message } from 'phxqueue/client';
 import { outbox } from 'phxqueue/postgres';
 
-const CLAIM = `select phxqueue.claim($1, $2, $3),
-  set_config('phxqueue.claims', concat(current_setting('phxqueue.claims', true), $4::text), true)`;
-const CHECK = "select strpos(current_setting('phxqueue.claims', true), $1) > 0 as is_intact";
-
 /** Connects to a database. `migrate` installs the schema `phxqueue`, and `book` is a handler for `queue.work`. */
 export function open(url: string) {
   const db = new pg.Pool({ connectionString: url });
@@ -18,13 +14,13 @@ export function open(url: string) {
       const tx = await db.connect();
       try {
         await tx.query('begin');
-        const marker = randomUUID();
-        const { rows } = await tx.query(CLAIM, [message.queue, message.group, message.inboxId, marker]);
-        if (rows[0].claim) {
+        const claim = [message.queue, message.group, message.inboxId, randomUUID()];
+        const begun = await tx.query('select phxqueue.begin_claim($1, $2, $3, $4) as is_new', claim);
+        if (begun.rows[0].is_new) {
           await tx.query('insert into bookings (note) values ($1)', [message.body]);
           await tx.query("select phxqueue.send('receipts', to_json($1::text))", [message.body]);
-          const check = await tx.query(CHECK, [marker]);
-          if (!check.rows[0].is_intact) throw new Error('the claim was rolled back');
+          const finished = await tx.query('select phxqueue.finish_claim($1, $2, $3, $4) as outcome', claim);
+          if (finished.rows[0].outcome === 'rolled_back') throw new Error('the claim was rolled back');
         }
         await tx.query('commit');
       } catch (error) {

@@ -16,12 +16,10 @@ export async function open(url: string) {
     db,
     migrate: () => db.query(outbox.installSql),
     book: (message: Message<string>) =>
-      db.transaction((tx) =>
-        inbox.claim(tx, message, async () => {
-          await tx.insert(Booking, { note: message.body });
-          await outbox.send(tx, 'receipts', message.body);
-        }),
-      ),
+      inbox.claim(db, message, async (tx) => {
+        await tx.insert(Booking, { note: message.body });
+        await outbox.send(tx, 'receipts', message.body);
+      }),
     close: () => db.destroy(),
   };
 }

@@ -1,7 +1,8 @@
 /** The entry point `phxqueue/postgres`: an outbox and an inbox in the application's own database. */
 
 export type { Queryable } from './postgres/database.js';
-export type { ClaimOptions } from './postgres/inbox/claim_arguments.js';
+export type { ClaimOptions, DatabaseClaimOptions } from './postgres/inbox/claim_arguments.js';
+export type { Database, TransactionOf, TransactionOptionsOf } from './postgres/inbox/databases.js';
 export { type Inbox, inbox } from './postgres/inbox.js';
 export type { InboxHandler, InboxOptions } from './postgres/legacy/once.js';
 export type { OutboxSelector, OutboxSignalOptions } from './postgres/outbox/controls.js';

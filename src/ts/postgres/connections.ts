@@ -4,7 +4,8 @@ import { connect } from 'node:net';
 import type { Pool, PoolClient, PoolConfig, QueryResult } from 'pg';
 import { shared } from '../common/copies.js';
 import { now, startTimeLimit, startTimer, stopTimer } from '../sdk/base/clock.js';
-import { PhxQueueError, warnOnce } from '../sdk/base/errors.js';
+import { PhxQueueError } from '../sdk/base/errors.js';
+import { LENIENT, reportMistake, type Strictness } from '../sdk/base/mistakes.js';
 import { pause } from '../sdk/base/waiting.js';
 
 /** The limits for a pool that sets no `connectionTimeoutMillis` or `query_timeout`. */
@@ -64,14 +65,27 @@ export function ignoreError(): void {}
  * Takes a connection that has no transaction open, within a time limit. With `may_queue`, the wait for a busy pool has no
  * limit of ours.
  */
-export async function takeConnection(pool: Pool, may_queue = false): Promise<PoolClient> {
+export function takeConnection(pool: Pool, may_queue = false, strictness = LENIENT): Promise<PoolClient> {
+  return takeIdleConnection(pool, () => takeAnyConnection(pool, may_queue), strictness);
+}
+
+/** Calls `take` until it gives a connection of the pool that has no transaction open. A strict client throws at any other. */
+export async function takeIdleConnection(
+  pool: Pool,
+  take: () => Promise<PoolClient>,
+  strictness: Strictness,
+): Promise<PoolClient> {
   const problem = 'the application has returned a connection to its pool with an open transaction';
   for (let closed = 0; closed <= (optionsOf(pool).max ?? POOL_SIZE); closed += 1) {
-    const client = await takeAnyConnection(pool, may_queue);
+    const client = await take();
     if (!(await hasTransaction(pool, client))) return client;
     // Closing rolls back, and also ends the session's advisory locks, which the same code may have left.
     client.release(true);
-    warnOnce('open transaction', `${problem}, which is now rolled back: run COMMIT or ROLLBACK before release()`);
+    reportMistake(
+      strictness,
+      'open transaction',
+      `${problem}, which is now rolled back: run COMMIT or ROLLBACK before release()`,
+    );
   }
   throw new PhxQueueError('rolled_back', 'every connection of the pool has an open transaction');
 }

@@ -1,12 +1,13 @@
 /** Runs a statement in the transaction of `pg` or of an ORM. Each library is known by its shape, and none is loaded. */
 import { describeValue } from '../common/text/describe.js';
-import { argumentError, warnOnce } from '../sdk/base/errors.js';
+import { argumentError } from '../sdk/base/errors.js';
+import { reportMistake, type Strictness } from '../sdk/base/mistakes.js';
 import { IDLE } from './connections.js';
 import { type Queryable, rethrowWithRemedy } from './database.js';
 
 /**
- * An open transaction: a client of `pg`, or the object that TypeORM, Prisma, Kysely, Knex or Drizzle passes to the
- * callback of its transaction.
+ * An open transaction: a client of `pg`, or the object that Postgres.js, TypeORM, Prisma, Kysely, Knex or Drizzle passes
+ * to the callback of its transaction.
  */
 export type Transaction =
   | Queryable
@@ -14,7 +15,8 @@ export type Transaction =
   | { $queryRawUnsafe(text: string, ...values: unknown[]): PromiseLike<unknown> }
   | { executeQuery(query: object): PromiseLike<unknown> }
   | { raw(text: string, values: string[]): PromiseLike<unknown> }
-  | { execute(query: object | string): PromiseLike<unknown> };
+  | { execute(query: object | string): PromiseLike<unknown> }
+  | { unsafe(text: string, values: string[]): { values(): PromiseLike<readonly (readonly unknown[])[]> } };
 
 /** A transaction of Prisma 8, whose `query` takes a plan. */
 interface PlanRunner {
@@ -46,6 +48,18 @@ type Run = (text: string, values: string[]) => PromiseLike<unknown>;
 
 /** Throws `invalid_argument` unless `tx` belongs to a known library. `call` names the function that got it. */
 export function adapt(call: string, tx: Transaction): Adapter {
+  const adapter = findAdapter(call, tx);
+  if (adapter !== undefined) return adapter;
+  const expected = 'a pg client, or a transaction of Postgres.js, Prisma, Drizzle, Kysely, Knex or TypeORM';
+  throw argumentError(`the first argument of ${call} must be ${expected}, not ${describeValue(tx)}`);
+}
+
+/** Whether an object belongs to a known library, and does not show that it lacks an open transaction. */
+export function mayBeTransaction(db: unknown): boolean {
+  return findAdapter('inbox.claim', Object(db))?.autocommits === false;
+}
+
+function findAdapter(call: string, tx: Transaction): Adapter | undefined {
   if (runsPlans(tx)) return adapterOf(fieldOf(tx, 'close') !== undefined, (text, values) => runPlan(tx, text, values));
   // pg, TypeORM, or the application's own adapter
   if (has(tx, 'query')) return adapterOf(lacksTransaction(tx), (text, values) => tx.query(text, values));
@@ -70,12 +84,17 @@ export function adapt(call: string, tx: Transaction): Adapter {
       tx.execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) }),
     );
   }
-  const expected = 'a pg client, or a transaction of Prisma, Drizzle, Kysely, Knex or TypeORM';
-  throw argumentError(`the first argument of ${call} must be ${expected}, not ${describeValue(tx)}`);
+  // Postgres.js. Its option `transform` can rename a column, so this reads the rows as arrays.
+  if (has(tx, 'unsafe')) {
+    return adapterOf(fieldOf(tx, 'savepoint') === undefined, async (text, values) =>
+      (await tx.unsafe(text, values).values()).map(([result]) => ({ result })),
+    );
+  }
+  return undefined;
 }
 
 /** Like `adapt`, but catches an ORM's main object in place of its transaction. A pool of `pg` is the way to send without one. */
-export function adaptForSend(tx: Transaction, action: 'send' | 'abort' | 'signal' = 'send'): Adapter {
+export function adaptForSend(tx: Transaction, action: 'send' | 'abort' | 'signal', client: Strictness): Adapter {
   const adapter = adapt(`outbox.${action}`, tx);
   if (!adapter.autocommits) return adapter;
   const row = action === 'send' ? 'message' : action;
@@ -84,7 +103,7 @@ export function adaptForSend(tx: Transaction, action: 'send' | 'abort' | 'signal
     `To ${action} without a transaction, pass a pool of pg`;
   if (runsPlans(tx) || !has(tx, 'query')) throw argumentError(problem);
   // Release 0.5.0 accepts every object with a method `query`, which TypeORM's have.
-  if (managerOf(tx) !== undefined) warnOnce(`outbox.${action} without a transaction`, problem);
+  if (managerOf(tx) !== undefined) reportMistake(client, `outbox.${action} without a transaction`, problem);
   return adapter;
 }
 

@@ -1,4 +1,7 @@
-/** The cases that `inbox.claim` must pass with every library. They need no test runner, so another Node.js can run them. */
+/**
+ * The cases that `inbox.claim` must pass in a transaction of every library. own_claim_table.ts has those of a claim that opens
+ * its transaction. They need no test runner, so another Node.js can run them.
+ */
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
@@ -22,7 +25,8 @@ export interface Setup extends Library {
   readonly pool: pg.Pool;
 }
 
-type Job = Message<string>;
+/** A message whose body is the note of its booking. */
+export type Job = Message<string>;
 type Act = (tx: Transaction, message: Job, setup: Setup) => unknown;
 type Cases = Map<string, (setup: Setup) => Promise<void>>;
 
@@ -30,9 +34,12 @@ type Cases = Map<string, (setup: Setup) => Promise<void>>;
 export const BOOKINGS = 'create table bookings (note text not null)';
 const TIME_LIMIT_MS = 500;
 
-const run = (tx: Transaction, text: string, ...values: string[]) => adapt('test', tx).query(text, values);
-const failQuery = (tx: Transaction) => run(tx, 'select (1 / 0)::text as result');
-const ignore = (): void => {};
+/** Runs a statement in the transaction of any library. */
+export const run = (tx: Transaction, text: string, ...values: string[]) => adapt('test', tx).query(text, values);
+/** Runs a query that fails. */
+export const failQuery = (tx: Transaction) => run(tx, 'select (1 / 0)::text as result');
+/** Does nothing. */
+export const ignore = (): void => {};
 
 /** Inserts a booking for a message. */
 export function book(tx: Transaction, { body }: Job): Promise<unknown> {
@@ -89,7 +96,7 @@ export async function countBookings({ pool }: Setup, { name }: Queue<string>): P
 }
 
 /** Runs a worker until one message is acknowledged. */
-async function handle(
+export async function handle(
   setup: Setup,
   handler: (message: Job, is_first: boolean) => Promise<unknown>,
   timeoutMs?: number,
@@ -106,10 +113,20 @@ async function handle(
   return { deliveries: runs.length, bookings: await countBookings(setup, queue), codes };
 }
 
-async function assertRetried(...args: Parameters<typeof handle>): Promise<unknown[]> {
+/** Asserts that the second delivery is acknowledged with one booking, and resolves to the codes of the reported errors. */
+export async function assertRetried(...args: Parameters<typeof handle>): Promise<unknown[]> {
   const { codes, ...outcome } = await handle(...args);
   assert.deepEqual(outcome, { deliveries: 2, bookings: 1 });
   return codes;
+}
+
+/** Asserts that the second delivery becomes a dead letter that names the half-finished claim `debit`. */
+export async function assertHalfFinished(...[setup, handler]: Parameters<typeof handle>): Promise<void> {
+  const notes: string[] = [];
+  const outcome = handle(setup, (message) => handler(message, notes.push(message.body) === 1));
+  await assert.rejects(outcome, /the claim "debit" is half-finished.* ran COMMIT itself.*redrive/s);
+  const { rows } = await setup.pool.query('select from bookings where note = $1', [notes[0]]);
+  assert.deepEqual({ deliveries: notes.length, bookings: rows.length }, { deliveries: 2, bookings: 1 });
 }
 
 /** Runs a worker until a batch of three is acknowledged. The first call gets its last message as `faulty`. */
@@ -130,7 +147,8 @@ async function handleBatch(
   return { deliveries, errors };
 }
 
-const GIVE_BACKS: Record<string, Act> = {
+/** The ways to give a message back. */
+export const GIVE_BACKS: Record<string, Act> = {
   postpone: (_, message) => message.postpone(1),
   nack: (_, message) => message.nack(),
   release: (_, message) => message.release(),
@@ -232,6 +250,26 @@ for (const [fault, strike] of Object.entries(FAULTS)) {
       if (reaction === 'throws') assert.deepEqual(codes, fault in GIVE_BACKS ? [] : ['rolled_back']);
     });
   }
+}
+
+for (const [reaction, handler] of Object.entries(HANDLERS)) {
+  WORK_CASES.set(`makes a dead letter after work that commits and throws, if the handler ${reaction}`, (setup) =>
+    assertHalfFinished(setup, (message) => {
+      const work = async (tx: Transaction): Promise<void> => {
+        await book(tx, message);
+        await run(tx, 'commit');
+        assert.fail('declined');
+      };
+      return handler(setup, (tx) => claim(tx, message, () => work(tx), 'debit'), message);
+    }),
+  );
+
+  WORK_CASES.set(`books once after work that commits and returns, if the handler ${reaction}`, async (setup) => {
+    await assertRetried(setup, (message) => {
+      const body: Body = (tx) => claim(tx, message, () => run(tx, 'commit').then(() => book(tx, message)));
+      return handler(setup, body, message);
+    });
+  });
 }
 
 for (const [title, [bookings, body]] of Object.entries(CORRECT)) {

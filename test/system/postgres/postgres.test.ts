@@ -9,6 +9,7 @@ import { followUpCases } from './follow_up_cases.js';
 import { inboxCases } from './inbox_cases.js';
 import { optionCases } from './option_cases.js';
 import { outboxCases } from './outbox_cases.js';
+import { ownClaimCases } from './own_claim_cases.js';
 import { relayCases } from './relay_cases.js';
 import { repairCases } from './repair_cases.js';
 import { schemaCases } from './schema_cases.js';
@@ -17,6 +18,7 @@ import { shopCases } from './shop_cases.js';
 import { sqlClaimCases } from './sql_claim_cases.js';
 import { statementCases } from './statement_cases.js';
 import { statementProperties } from './statement_properties.js';
+import { strictCases } from './strict_cases.js';
 import { timeLimitCases } from './time_limit_cases.js';
 
 const url = await sharedServer();
@@ -27,6 +29,8 @@ for (const declare of [
   relayCases,
   inboxCases,
   claimCases,
+  ownClaimCases,
+  strictCases,
   sqlClaimCases,
   droppedWriteCases,
   statementCases,

@@ -1,11 +1,10 @@
-/** Runs the repairs of docs/reference/postgres.md, with the code of that page. */
+/** Runs the repairs of postgres.md and older-forms.md in docs/reference, with the code of those pages. */
 import { readFileSync } from 'node:fs';
 import { runInNewContext } from 'node:vm';
 import { assert } from '../../../src/ts/errors.js';
-import { inbox, outbox } from '../../../src/ts/postgres.js';
+import { inbox, outbox, type Queryable } from '../../../src/ts/postgres.js';
 import {
   assertNumbers,
-  begin,
   countRows,
   installedPool,
   postgresTest,
@@ -17,10 +16,12 @@ import {
 import { newName, open, SETTINGS } from '../../sdk/client/fixture.js';
 import { assertEventually } from '../../support/waiting.js';
 
-/** The first block of code after a heading. */
-function codeUnder(heading: string): string {
-  const [, section = ''] = readFileSync('docs/reference/postgres.md', 'utf8').split(`# ${heading}`);
-  const code = /```\w+\n(.*?)```/s.exec(section)?.[1];
+const MANUAL = ['postgres', 'older-forms'].map((page) => readFileSync(`docs/reference/${page}.md`, 'utf8')).join('');
+
+/** A block of code after a heading, by default the first. */
+function codeUnder(heading: string, index = 0): string {
+  const [, section = ''] = MANUAL.split(`# ${heading}`);
+  const code = [...section.matchAll(/```\w+\n(.*?)```/gs)][index]?.[1];
   assert(code !== undefined, 'the section has code');
   return code;
 }
@@ -32,17 +33,14 @@ export function repairCases(url: string): void {
     const queue = await client.createQueue<{ id: number }>(newName(), { ...SETTINGS, partitions: 1 });
     const book = 'const book = () => booked.push(message.body.id);';
     const handler = `(async () => { ${book} ${codeUnder('Redo claimed messages')} })()`;
-    const tx = await begin(t, pool);
     async function replay(count: number, ...ids: number[]): Promise<number[]> {
       await untilRelayed(pool);
       await queue.group().replay(0);
       const booked: number[] = [];
       for (let at = 0; at < count; at += 1) {
         const message = await receiveOne(client.queue<number>(queue.name));
-        await runInNewContext(handler, { inbox, tx, message, booked, redo: new Set(ids) });
-        await tx.query('commit');
+        await runInNewContext(handler, { inbox, db: pool, message, booked, redo: new Set(ids) });
         await message.ack();
-        await tx.query('begin');
       }
       return booked;
     }
@@ -52,6 +50,35 @@ export function repairCases(url: string): void {
     // The list may include a message that is still in the backlog.
     for (const id of [3, 4]) await outbox.send(pool, queue, { id });
     t.deepEqual([await replay(4, 2, 3), await replay(4, 2, 3), await replay(4)], [[2, 3, 4], [], []]);
+  });
+
+  postgresTest('a half-finished claim is found, repaired and redriven, and then books once', async (t) => {
+    const [pool, client] = [await installedPool(t), await open(t, url)];
+    const queue = await client.createQueue<number>(newName(), { ...SETTINGS, backoffMinMs: 0, backoffMaxMs: 0 });
+    const run = (index: number, ...values: string[]) =>
+      pool.query(codeUnder('A half-finished claim', index).replaceAll('orders', queue.name), values);
+    await pool.query('create table entries (cents integer)');
+    let has_bug = true;
+    const transfer = async (tx: Queryable, cents: number): Promise<void> => {
+      await tx.query('insert into entries values ($1)', [-cents]);
+      if (has_bug && cents === 5) await tx.query('commit; select 1 / 0');
+      await tx.query('insert into entries values ($1)', [cents]);
+    };
+    queue.work((message) => inbox.claim(pool, message, (tx) => transfer(tx, message.body), 'pay'), { onError() {} });
+    const [good, bad] = [await queue.send(3), await queue.send(5)];
+    await queue.result(good.id);
+    const error = await t.throwsAsync(queue.result(bad.id), { message: /half-finished/ });
+
+    const { rows } = await run(0);
+    t.deepEqual(rows, [{ message_id: `${bad.id}\tpay`, group_name: 'default' }]);
+    t.true(error.message.includes(bad.id));
+    has_bug = false;
+    await pool.query('delete from entries where cents = -5');
+    t.is((await run(1, rows[0].message_id)).rowCount, 1);
+    await queue.redriveDeadLetters({ ids: [bad.id] });
+    await queue.result(bad.id);
+    const entries = await pool.query('select array_agg(cents order by cents) as cents from entries');
+    t.deepEqual(entries.rows, [{ cents: [-5, -3, 3, 5] }]);
   });
 
   postgresTest('rows with a mistyped queue arrive in order once their queue is corrected', async (t) => {

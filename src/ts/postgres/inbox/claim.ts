@@ -1,5 +1,5 @@
 /**
- * `inbox.claim` with `work`: runs a message's work once, inside a transaction that the application opens and commits.
+ * `inbox.claim` with a transaction and `work`: runs a message's work once, in a transaction that the application commits.
  *
  * In the normal case, the call inserts the claim into the inbox's table, calls `work`, confirms that the transaction can still
  * commit, and resolves to true. The application then commits the claim together with the writes. A later delivery finds the
@@ -33,7 +33,7 @@
  *
  *     State                              `rollBack` runs   The error prevents the ack, even if the handler catches it
  *     starting                           no                yes
- *     working                            yes               no
+ *     working                            yes               only if the work has committed the claim
  *     recording, confirming, releasing   yes               yes
  *
  * `rollBack` normally undoes just a `later` claim. For a `first` or `concurrent` one, it aborts the whole transaction.
@@ -43,10 +43,10 @@
  * step that has timed out prevent nothing, because that step has failed already.
  */
 import { PhxQueueError } from '../../sdk/base/errors.js';
-import type { Claims } from '../../sdk/leases/claims.js';
-import type { StepAction } from '../../sdk/leases/workflow_run.js';
+import type { Transaction } from '../transactions.js';
 import type { Claim } from './claim_arguments.js';
-import { CHECK_MARKER, NO_MARKER, PREVENT_COMMIT, type Recorded, recordClaim } from './claim_statements.js';
+import { checkRepeated, confirm, endedTransactionError, needsLease } from './claim_checks.js';
+import { NO_MARKER, PREVENT_COMMIT, type Recorded, recordClaim, statusOfTransaction } from './claim_statements.js';
 import { ClaimInTransaction, type RollbackScope } from './claim_transaction.js';
 
 type State = 'starting' | 'recording' | 'working' | 'confirming' | 'releasing';
@@ -55,13 +55,14 @@ type State = 'starting' | 'recording' | 'working' | 'confirming' | 'releasing';
 export type OnRecorded = (claim: Claim, recorded: Recorded) => Promise<unknown>;
 
 /** Records a claim, and runs `work` if the claim is new. Resolves to whether `work` has run. It never commits. */
-export async function claimWithWork(claim: Claim, work: () => unknown, onRecorded?: OnRecorded): Promise<boolean> {
-  // `action` is the run of the workflow step that makes the claim, if there is one.
-  const { database, claims, lease, action } = claim;
-  // A claim normally commits only while the worker may still acknowledge its message. The exception is a named claim that
-  // starts after the message was given back, because `onDeadLetter` runs after the nack, and may claim a refund.
-  const needs_lease = claim.name === '' || lease.may_ack;
-  if (action !== undefined) failStepAfterFailedClaim(action, claims);
+export async function claimWithWork(
+  claim: Claim,
+  work: (tx: Transaction) => unknown,
+  onRecorded?: OnRecorded,
+): Promise<boolean> {
+  const { tx, database, claims } = claim;
+  const needs_lease = needsLease(claim);
+  claims.guardStep(claim);
 
   let state: State = 'starting';
   // This is set when the state `starting` ends.
@@ -85,13 +86,16 @@ export async function claimWithWork(claim: Claim, work: () => unknown, onRecorde
     const is_new = recorded.outcome === 'new';
     if (is_new) {
       state = 'working';
-      await in_transaction.runWork(work);
+      await in_transaction.runWork(() => work(tx));
       state = 'confirming';
-      await confirm(claim, needs_lease);
+      // A nested claim that has failed must be repeated, so this claim's work does not count as finished.
+      in_transaction.checkNestedClaims();
+      if ((await confirm(claim, needs_lease)) === 'committed') throw endedTransactionError();
       in_transaction.checkOtherClaims();
     }
 
     state = 'releasing';
+    if (!is_new) checkRepeated(claim);
     if (in_transaction.position === 'later') await database.query(`release ${savepointOf(claim)}`, []);
     // A new claim stays listed, because another claim can still roll its writes back. A repeated one has no writes.
     if (!is_new) in_transaction.leave();
@@ -102,7 +106,10 @@ export async function claimWithWork(claim: Claim, work: () => unknown, onRecorde
     if (in_transaction !== undefined) {
       const scope = await rollBack(claim, in_transaction);
       // The other claims within that scope have lost their writes, so their messages must not be acknowledged.
-      in_transaction.noteRollback(scope, error);
+      in_transaction.noteRollback(scope === 'ended' ? 'transaction' : scope, error);
+      const has_committed =
+        scope === 'ended' && (await statusOfTransaction(database, in_transaction.xid)) === 'committed';
+      if (has_committed) claims.noteFailure(claim, error);
     }
     throw error;
   } finally {
@@ -117,39 +124,19 @@ async function record(claim: Claim, expected_marker: string, onRecorded: OnRecor
   return recorded;
 }
 
-/** Throws unless the writes of the finished work can commit together with the claim. The first problem is reported. */
-async function confirm({ database, lease, action, marker }: Claim, needs_lease: boolean): Promise<void> {
-  const [has_marker] = await Promise.allSettled([database.query(CHECK_MARKER, [marker])]);
-  if (needs_lease) {
-    // A lost lease or a time limit fires the work's signal, so the work may have returned before it was finished.
-    // `Queue.abort` sets no `abort_reason`, and does not count: no delivery follows it, so work that returns must commit.
-    const interruption = lease.abort_reason ?? action?.timeout;
-    if (interruption !== undefined) throw interruption;
-    // A handler that gives its message back expects the next delivery to run the work.
-    if (!lease.may_ack) throw new PhxQueueError('suspended', 'the message is given back, so its claim must roll back');
-  }
-  if (has_marker.status === 'rejected') {
-    const problem = 'the transaction of a claim cannot commit: if its work catches a failed query, use a savepoint';
-    throw new PhxQueueError('rolled_back', problem, { cause: has_marker.reason });
-  }
-  if (has_marker.value !== 'true') {
-    const problem = 'a claim is no longer part of an open transaction: its work must not commit it or roll it back';
-    throw new PhxQueueError('rolled_back', problem);
-  }
-}
-
 /**
  * Makes sure that a caller who catches a claim's error cannot commit half of the work, and resolves to how much is lost.
  *
  * The application owns the transaction, so this sends no ROLLBACK. It sends a statement that fails on purpose, after which
  * PostgreSQL turns a COMMIT into a rollback. A `later` claim then returns to its savepoint, which makes the transaction usable
- * again, with its earlier claims. A `first` or `concurrent` claim leaves the whole transaction aborted.
+ * again, with its earlier claims. A `first` or `concurrent` claim leaves the whole transaction aborted. The result is `ended`
+ * if the work has committed or rolled back the transaction itself.
  */
-async function rollBack(claim: Claim, in_transaction: ClaimInTransaction): Promise<RollbackScope> {
+async function rollBack(claim: Claim, in_transaction: ClaimInTransaction): Promise<RollbackScope | 'ended'> {
   const { database, marker } = claim;
   // The statement succeeds only if the claim's transaction has ended. It thus spares the connection's next transaction.
-  const has_ended = await succeeds(database.query(PREVENT_COMMIT, [marker, in_transaction.xid]));
-  if (has_ended || in_transaction.position !== 'later') return 'transaction';
+  if (await succeeds(database.query(PREVENT_COMMIT, [marker, in_transaction.xid]))) return 'ended';
+  if (in_transaction.position !== 'later') return 'transaction';
   // The savepoint is missing if the work has rolled back to an older one.
   return (await succeeds(rollBackToSavepoint(claim))) ? 'savepoint' : 'transaction';
 }
@@ -167,17 +154,4 @@ function savepointOf({ marker }: Claim): string {
 async function succeeds(query: Promise<unknown>): Promise<boolean> {
   const [{ status }] = await Promise.allSettled([query]);
   return status === 'fulfilled';
-}
-
-/**
- * Fails a step that returns although one of its claims has failed or is still running. The step would otherwise be recorded
- * as finished, and later runs of the workflow would skip it.
- */
-function failStepAfterFailedClaim(action: StepAction, claims: Claims): void {
-  // When a step returns, it asks each of these functions whether a transaction is still open. This one throws, or says no.
-  action.transactions.push(() => {
-    const problem = claims.findProblem(action);
-    if (problem !== undefined) throw problem.error;
-    return false;
-  });
 }

@@ -2,9 +2,11 @@
  * The statements of `inbox.claim`. Only texts go in and out, because each library converts other types in its own way.
  *
  * Each call appends a random marker to a local setting, which a rollback undoes together with the claim's row. All calls
- * use one setting, because a session never frees the name of a setting.
+ * use one setting, because a session never frees the name of a setting. `schema/claim_functions.ts` lists all the settings.
  */
 import { argumentError, PhxQueueError } from '../../sdk/base/errors.js';
+import type { Lease } from '../../sdk/leases/lease.js';
+import { ignoreError } from '../connections.js';
 import { PARTLY_COMMITTED } from '../schema/claim_functions.js';
 import { type Adapter, fieldOf } from '../transactions.js';
 
@@ -16,16 +18,29 @@ export const MARKER_BYTES = 9;
 const FIRST_MARKER = `left(concat(${MARKERS}), ${(MARKER_BYTES * 4) / 3})`;
 
 /**
- * Claims a message and adds the marker `$8`, if `$1` is `any` or the transaction's first marker, which is empty at first.
+ * Claims a message and adds the marker `$9`, if `$1` is `any` or the transaction's first marker, which is empty at first. The
+ * new rows get the marker `$2`, unless that is empty. `case` makes PostgreSQL set it before the call.
  * It returns the outcome (`true`, `false` or `skipped`), `phxqueue.in_test`, the transaction's id and its first marker.
  */
-const CLAIM: string = `select concat(case when $1::text in ('any', ${FIRST_MARKER}) then concat(
-    phxqueue.claim($2::text, $3::text, $4::text, $5::text, $6::text::bigint, nullif($7::text, ''))::text,
-    left(set_config('phxqueue.claims', concat(${MARKERS}, $8::text), true), 0)) else 'skipped' end,
+const CLAIM: string = `select concat(case when $1::text not in ('any', ${FIRST_MARKER}) then 'skipped'
+  when set_config('phxqueue.marker', $2::text, true) is not null then concat(
+    phxqueue.claim($3::text, $4::text, $5::text, $6::text, $7::text::bigint, nullif($8::text, ''))::text,
+    left(set_config('phxqueue.claims', concat(${MARKERS}, $9::text), true), 0)) end,
   ',', current_setting('phxqueue.in_test', true), ',', txid_current(), ',', ${FIRST_MARKER}) as result`;
 
 /** Returns `true` if the transaction still has the marker `$1`. It fails if the transaction cannot commit. */
-export const CHECK_MARKER: string = `select (${HAS_MARKER})::text as result`;
+const CHECK_MARKER: string = `select (${HAS_MARKER})::text as result`;
+
+/**
+ * Notes that the work of the marker `$1`, which is also `$2`, has ended. Returns `true` if the transaction still has that
+ * marker, and no row is marked as unfinished. It needs no right on the schema, because the work may have changed the role.
+ */
+const NOTE_FINISHED: string = `select (case when ${HAS_MARKER} then
+  set_config('phxqueue.finished', concat(current_setting('phxqueue.finished', true), $2::text), true) is not null
+  and current_setting('phxqueue.marked', true) is distinct from 'on' end)::text as result`;
+
+const FINISH_CLAIM: string = `select phxqueue.finish_claim(
+  $1::text, $2::text, $3::text, $4::text, $5::text, nullif($6::text, '')) as result`;
 
 /**
  * Aborts the transaction with an invalid cast, if it has the marker `$1` or the id `$2`. The condition protects the next
@@ -42,8 +57,20 @@ export const ANY_MARKER = 'any';
 /** What `recordClaim` needs to know of a claim. */
 export interface ClaimRequest {
   readonly database: Adapter;
+  readonly lease: Lease;
+  /** The option `name`, or an empty text. */
+  readonly name: string;
   /** The arguments of the SQL function `phxqueue.claim`. */
-  readonly values: readonly string[];
+  readonly values: readonly [
+    queue: string,
+    group: string,
+    inbox_id: string,
+    name: string,
+    keep_ms: string,
+    step: string,
+  ];
+  /** Whether the claim counts as unfinished until `finishClaim` is called. */
+  readonly has_work: boolean;
   /** A random text that stands for this call in its transaction. */
   readonly marker: string;
 }
@@ -64,13 +91,37 @@ export interface Recorded {
 }
 
 /** Inserts a claim's rows and adds its marker, provided that the transaction's first marker is the expected one. */
-export async function recordClaim(
-  { database, values, marker }: ClaimRequest,
-  expected_marker: string,
-): Promise<Recorded> {
-  const result = await database.query(CLAIM, [expected_marker, ...values, marker]).catch(explainPartlyCommitted);
+export async function recordClaim(request: ClaimRequest, expected_marker: string): Promise<Recorded> {
+  const { database, values, has_work, marker } = request;
+  const parameters = [expected_marker, has_work ? marker : '', ...values, marker];
+  const result = await database.query(CLAIM, parameters).catch((error) => explainPartlyCommitted(error, request));
   const [claimed, in_test, xid = '', first_marker = ''] = typeof result === 'string' ? result.split(',') : [];
   return { outcome: outcomeOf(claimed), is_in_test: in_test === 'on', xid, first_marker };
+}
+
+/**
+ * Notes that a claim's work has ended, and resolves to what the work has done to the claim. It rejects if the transaction
+ * cannot commit.
+ */
+export async function finishClaim({
+  database,
+  values: [queue, group, inbox_id, name, , step],
+  marker,
+}: ClaimRequest): Promise<'intact' | 'committed' | 'rolled_back'> {
+  if ((await database.query(NOTE_FINISHED, [marker, marker])) === 'true') return 'intact';
+  // An older schema lacks the function. The claim then counts as lost.
+  const ending = await database.query(FINISH_CLAIM, [queue, group, inbox_id, marker, name, step]).catch(ignoreError);
+  return ending === 'intact' || ending === 'committed' ? ending : 'rolled_back';
+}
+
+/** Whether a claim is certain to be part of the connection's open transaction. It never rejects. */
+export async function hasMarker({ database, marker }: ClaimRequest): Promise<boolean> {
+  return (await database.query(CHECK_MARKER, [marker]).catch(ignoreError)) === 'true';
+}
+
+/** Resolves to `committed`, `aborted` or `in progress`, or to undefined if the query fails. */
+export function statusOfTransaction(database: Adapter, xid: string): Promise<unknown> {
+  return database.query('select txid_status($1::text::bigint) as result', [xid]).catch(ignoreError);
 }
 
 function outcomeOf(claimed: string | undefined): Recorded['outcome'] {
@@ -85,10 +136,16 @@ function outcomeOf(claimed: string | undefined): Recorded['outcome'] {
  * Gives the code `partly_committed` to the error for a row that a handler has left unfinished. Other errors stay as they
  * are, so that the application's retry recognises a serialization failure.
  */
-function explainPartlyCommitted(error: unknown): never {
+function explainPartlyCommitted(error: unknown, { lease, name }: ClaimRequest): never {
   for (const each of [error, fieldOf(error, 'cause')]) {
     const [problem] = new RegExp(`${PARTLY_COMMITTED} ".*"`, 's').exec(String(fieldOf(each, 'message'))) ?? [];
-    if (problem !== undefined) throw new PhxQueueError('partly_committed', problem, { cause: error });
+    if (problem === undefined) continue;
+    const claim = name === '' ? 'the claim' : `the claim ${JSON.stringify(name)}`;
+    const text = `${claim} is half-finished: ${problem}. Then redrive the message`;
+    const failure = new PhxQueueError('partly_committed', text, { cause: error });
+    // No retry can help, so the message becomes a dead letter even if its handler catches the error.
+    lease.handler.fatal_error ??= failure;
+    throw failure;
   }
   throw error;
 }

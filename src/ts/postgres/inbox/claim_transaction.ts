@@ -9,7 +9,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { PhxQueueError } from '../../sdk/base/errors.js';
 import type { Claims } from '../../sdk/leases/claims.js';
-import type { Claim } from './claim_arguments.js';
+import type { PreparedClaim } from './claim_arguments.js';
 import type { Recorded } from './claim_statements.js';
 
 /**
@@ -46,7 +46,7 @@ export class ClaimInTransaction {
   /** The transaction's id. */
   readonly xid: string;
   #position: Position;
-  readonly #claim: Claim;
+  readonly #claim: PreparedClaim;
   readonly #list: Set<ClaimInTransaction>;
   readonly #enclosing_markers = enclosing_markers.getStore() ?? [];
   /** The claims that this one's work has made in the same transaction, at any depth. */
@@ -55,7 +55,7 @@ export class ClaimInTransaction {
   #undone_error: PhxQueueError | undefined;
 
   /** Joins the transaction's list. The second argument is the result of the claim's first statement. */
-  constructor(claim: Claim, { outcome, xid, first_marker }: Recorded) {
+  constructor(claim: PreparedClaim, { outcome, xid, first_marker }: Recorded) {
     this.xid = xid;
     this.#position = outcome === 'unrecorded' ? 'later' : 'first';
     this.#claim = claim;
@@ -87,12 +87,14 @@ export class ClaimInTransaction {
     return enclosing_markers.run([...this.#enclosing_markers, this.#claim.marker], work);
   }
 
-  /**
-   * Throws if another claim has undone this one. It also throws if a nested claim of the same delivery has failed, because the
-   * next delivery would skip this claim's work, and so never repeat the nested one.
-   */
+  /** Throws if another claim has undone this one, or if `checkNestedClaims` does. */
   checkOtherClaims(): void {
     if (this.#undone_error !== undefined) throw this.#undone_error;
+    this.checkNestedClaims();
+  }
+
+  /** Throws if a nested claim of the same delivery has failed. The next delivery would skip it together with this claim's work. */
+  checkNestedClaims(): void {
     for (const nested of this.#nested) {
       const failure = this.#claim.claims.failureOf(nested.#claim);
       if (failure !== undefined && this.#hasSameDelivery(nested)) throw failure.error;

@@ -8,6 +8,7 @@ import { Queue } from '../../sdk/api/queue.js';
 import { type SignalOptions, toSignalId } from '../../sdk/api/signals.js';
 import type { AbortOptions, DedupSelector } from '../../sdk/api/status.js';
 import { argumentError, PhxQueueError, strictOptions } from '../../sdk/base/errors.js';
+import { LENIENT, type Strictness } from '../../sdk/base/mistakes.js';
 import { OptionReader } from '../../sdk/base/options.js';
 import { checkKind, MESSAGE_NAMES, SDK_ERRORS, tenantOf, toDedupIdOfKind } from '../../sdk/sending/outgoing.js';
 import { checkName, encodeValue } from '../../sdk/workflows/values.js';
@@ -43,7 +44,7 @@ export async function abort<Input, Body>(
   selector: OutboxSelector,
   options?: AbortOptions,
 ): Promise<void> {
-  const database = adaptForSend(tx, 'abort');
+  const database = adaptForSend(tx, 'abort', strictnessOf(target));
   const { group, reason, force } = ABORT_OPTIONS.read(options);
   if (group !== undefined && !isQueueName(group)) {
     throw argumentError(`${describeValue(group)} is not a valid name of a group`);
@@ -67,7 +68,7 @@ export async function signal<Input, Body>(
   value?: unknown,
   options?: OutboxSignalOptions,
 ): Promise<void> {
-  const database = adaptForSend(tx, 'signal');
+  const database = adaptForSend(tx, 'signal', strictnessOf(target));
   checkName('signal', name);
   const text = encodeValue(`signal "${name}"`, value, SIGNAL_VALUE_BYTES_MAX);
   const id = toSignalId(SIGNAL_OPTIONS.read(options).id);
@@ -98,6 +99,12 @@ export function queueNameOf<Input, Body>(call: string, given: string | SendTarge
   }
   checkQueueName(name);
   return name;
+}
+
+/** Returns the client of a target. A name has none, so a call with a name is lenient. */
+export function strictnessOf<Input, Body>(given: string | SendTarget<Input, Body>): Strictness {
+  const target = typeof given === 'string' ? given : queueOf(given);
+  return target instanceof Queue ? Queue.sessionOf(target) : LENIENT;
 }
 
 /** Returns the selector as the HTTP API takes it. `target_kind` is the kind that was passed in place of a queue. */

@@ -7,6 +7,7 @@ import { now, startTimer, stopTimer } from '../../sdk/base/clock.js';
 import { argumentError, isFull } from '../../sdk/base/errors.js';
 import { newId } from '../../sdk/base/ids.js';
 import { CLOSE_GRACE_MS, checkRange } from '../../sdk/base/limits.js';
+import { LENIENT } from '../../sdk/base/mistakes.js';
 import { OptionReader } from '../../sdk/base/options.js';
 import { pause } from '../../sdk/base/waiting.js';
 import { Client } from '../../sdk/client.js';
@@ -113,7 +114,10 @@ export class OutboxRelay implements Relay {
   #closing: Promise<void> | undefined;
 
   constructor(given: RelayOptions) {
-    const options = RELAY_OPTIONS.read(given);
+    const options = RELAY_OPTIONS.read(
+      given,
+      given?.client instanceof Client ? Client.sessionOf(given.client) : LENIENT,
+    );
     const { pool, client, keepMs = 7 * 24 * 3_600_000, pollMs = 200, listen = true } = options;
     checkPool('outbox.relay', pool);
     if (!(client instanceof Client)) {
@@ -133,7 +137,7 @@ export class OutboxRelay implements Relay {
     session.checkUsable();
     this.#options = options;
     this.#poll_ms = pollMs;
-    this.#connection = new RelayConnection(pool, listen ? (queue) => this.#onNotification(queue) : undefined);
+    this.#connection = new RelayConnection(pool, listen ? (queue) => this.#onNotification(queue) : undefined, session);
     this.#context = {
       id: newId(),
       database: this.#connection,

@@ -2,7 +2,7 @@
 import { argumentError } from '../base/errors.js';
 import type { StepAction } from './workflow_run.js';
 
-/** One call of `inbox.claim` with work. */
+/** One call of `inbox.claim`. */
 export interface ClaimCall {
   /** Equal for calls with the same name in the same step. */
   readonly key: string;
@@ -18,15 +18,28 @@ export class Claims {
   /** Called when the application gives the message back. */
   readonly give_back_listeners: (() => void)[] = [];
   readonly #failures = new Map<string, ClaimCall & Problem>();
+  /** For each key: the action of the last call that has returned without an error. */
+  readonly #returned = new Map<string, StepAction | undefined>();
 
   /** Prevents the ack until a call with the same key succeeds. The outcome of a step that has timed out does not count. */
   noteFailure(call: ClaimCall, error: unknown): void {
     if (call.action?.timeout === undefined) this.#failures.set(call.key, { error, ...call });
   }
 
-  /** Forgets the failures of earlier calls with the same key. */
-  noteSuccess({ key }: ClaimCall): void {
-    this.#failures.delete(key);
+  /** Notes that a call returns, and forgets the failures of earlier calls with the same key. */
+  noteSuccess(call: ClaimCall): void {
+    this.#failures.delete(call.key);
+    this.noteReturned(call);
+  }
+
+  /** Notes that a call returns. A claim without work calls just this, because it makes up for no failure. */
+  noteReturned({ key, action }: ClaimCall): void {
+    this.#returned.set(key, action);
+  }
+
+  /** Whether a call with the same key has returned in the same run of its step, or like this one outside any step. */
+  hasReturned({ key, action }: ClaimCall): boolean {
+    return this.#returned.has(key) && this.#returned.get(key) === action;
   }
 
   /** Returns the failure of a call with the same key, unless a later one has succeeded. */
@@ -37,6 +50,19 @@ export class Claims {
   /** Tells the listeners that the application has called `nack`, `release` or `postpone`. */
   noteGivenBack(): void {
     for (const listener of this.give_back_listeners.splice(0)) listener();
+  }
+
+  /**
+   * Fails the step of a call if it returns although one of its claims has failed or is still running. The step would otherwise
+   * be recorded as finished, and later runs of the workflow would skip it.
+   */
+  guardStep({ action }: ClaimCall): void {
+    // When a step returns, it asks each of these functions whether a transaction is still open. This one throws, or says no.
+    action?.transactions.push(() => {
+      const problem = this.findProblem(action);
+      if (problem !== undefined) throw problem.error;
+      return false;
+    });
   }
 
   /** Returns why the message must not be acknowledged, or with `step`, why that step must not be recorded. */

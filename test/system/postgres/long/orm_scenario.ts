@@ -16,7 +16,7 @@ import { inbox, outbox, type Transaction } from '../../../../src/ts/postgres.js'
 interface Example {
   readonly db: Transaction;
   migrate(): PromiseLike<unknown>;
-  book(message: Message<string>): Promise<void>;
+  book(message: Message<string>): Promise<unknown>;
   close(): Promise<void>;
 }
 
@@ -99,7 +99,8 @@ const CASES: Record<string, (book: Example['book'], level: string) => Promise<vo
 
 /** Runs `work` in a transaction of an ORM, or in a savepoint if `db` is a transaction. */
 async function transact(db: Transaction, work: (tx: Transaction) => Promise<unknown>): Promise<unknown> {
-  const transaction = fieldOf(db, '$transaction') ?? fieldOf(db, 'transaction');
+  const transaction =
+    fieldOf(db, '$transaction') ?? fieldOf(db, 'transaction') ?? fieldOf(db, 'savepoint') ?? fieldOf(db, 'begin');
   assert.ok(typeof transaction === 'function');
   return file.endsWith('kysely.js') ? transaction.call(db).execute(work) : transaction.call(db, work);
 }

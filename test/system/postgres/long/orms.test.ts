@@ -9,10 +9,22 @@ import { Run } from '../../../support/processes.js';
 import { INSTALL_MS_MAX, onPath, tool } from '../../package/project.js';
 
 const EXAMPLES = 'examples/orms';
+/** The file has another ending, because it compiles just with the libraries. */
+const TYPE_CHECKS = 'test/system/postgres/long/claim_types.ts.txt';
 const SCENARIO = 'dist/test/system/postgres/long/orm_scenario.js';
 const CLAIM_SCENARIO = 'dist/test/system/postgres/long/claim_scenario.js';
 const PACKAGES = {
-  orms: ['prisma', '@prisma/client', '@prisma/adapter-pg', 'drizzle-orm', 'kysely', 'knex', 'typeorm', 'pg'],
+  orms: [
+    'prisma',
+    '@prisma/client',
+    '@prisma/adapter-pg',
+    'drizzle-orm',
+    'kysely',
+    'knex',
+    'typeorm',
+    'pg',
+    'postgres',
+  ],
   prisma8: ['@prisma/orm-postgres'],
 };
 /** Prisma would report its use, and download an engine that `generate` does not need. */
@@ -33,6 +45,7 @@ function link(name: string, target: string, project = cwd): void {
 async function compile(): Promise<string> {
   const node = join(await tool('node26'), 'bin/node');
   cpSync(EXAMPLES, cwd, { recursive: true });
+  cpSync(TYPE_CHECKS, join(cwd, 'claim_types.ts'));
   link('phxqueue', '.');
   link('@types', 'node_modules/@types');
   for (const [tool_name, names] of Object.entries(PACKAGES)) {
@@ -93,7 +106,7 @@ serialPostgresTest(
   missing,
 );
 
-for (const name of ['pg', 'drizzle', 'drizzle_postgres_js', 'kysely', 'knex', 'typeorm']) {
+for (const name of ['pg', 'drizzle', 'drizzle_postgres_js', 'postgres_js', 'kysely', 'knex', 'typeorm']) {
   serialPostgresTest(
     `claims work with an old version of ${name}`,
     async (t) => {

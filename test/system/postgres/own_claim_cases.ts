@@ -1,0 +1,231 @@
+/** The claim that opens its own transaction, on a pool of `pg`. long/orms.test.ts covers the other libraries. */
+import { randomUUID } from 'node:crypto';
+import type { ExecutionContext } from 'ava';
+import type pg from 'pg';
+import type { Message } from '../../../src/ts/client.js';
+import { inbox, type Queryable } from '../../../src/ts/postgres.js';
+import {
+  begin,
+  countRows,
+  installedPool,
+  newDatabase,
+  openPool,
+  poolerTest,
+  postgresTest,
+  receiveOne,
+  releasedSchema,
+  sharedPostgres,
+  startPooler,
+} from '../../postgres/fixture.js';
+import { newName, open, range, SETTINGS } from '../../sdk/client/fixture.js';
+import { BOOKINGS, ignore, pgLibrary } from './claim_table.js';
+import { CommitBreaker, OWN_CASES, OWN_TABLES } from './own_claim_table.js';
+
+const DOOMED = `import pg from 'pg';
+  import { connect } from '${new URL('../../../src/ts/client.js', import.meta.url)}';
+  import { dieInClaim } from '${new URL('own_claim_table.js', import.meta.url)}';
+  const [url, connectionString, ...rest] = process.argv.slice(1);
+  await dieInClaim(await connect(url), new pg.Pool({ connectionString }), rest);`;
+const INSERT = "insert into bookings values ('a')";
+
+type Run = (tx: Queryable) => Promise<unknown>;
+
+/** Declares the tests. `url` is that of the PhxQueue server. */
+export function ownClaimCases(url: string): void {
+  async function receiveNew(t: ExecutionContext) {
+    const queue = await (await open(t, url)).createQueue<number>(newName(), SETTINGS);
+    await queue.send(1);
+    return receiveOne(queue);
+  }
+
+  async function setUp(t: ExecutionContext, config?: pg.PoolConfig) {
+    const pool = await installedPool(t, undefined, config);
+    await pool.query(`${BOOKINGS}; ${OWN_TABLES}`);
+    return { pool, message: await receiveNew(t) };
+  }
+
+  postgresTest('a claim in its own transaction books each message once, or makes a dead letter', async (t) => {
+    const [database, client] = [await newDatabase(), await open(t, url)];
+    const [pool, breaker] = [await installedPool(t, database), await CommitBreaker.start(database)];
+    t.teardown(() => breaker.close());
+    await pool.query(`${BOOKINGS}; ${OWN_TABLES}`);
+    // A single connection shows that each case leaves the pool usable.
+    const db = openPool(t, breaker.url, { max: 1 });
+    const doomed_args = ['--input-type=module', '-e', DOOMED, url, database];
+    const serializable = { isolationLevel: 'serializable' };
+    const setup = { client, pool, db, breaker, serializable, doomed_args, ...pgLibrary(pool) };
+    for (const [name, run] of OWN_CASES) await t.notThrowsAsync(run(setup), name);
+  });
+
+  postgresTest('a claim in its own transaction patches neither the pool nor its client', async (t) => {
+    const database = await newDatabase();
+    await installedPool(t, database);
+    const [pool, message] = [openPool(t, database), await receiveNew(t)];
+    const client = await pool.connect();
+    const describe = () => [
+      ...[pool, client].map((each) =>
+        Object.entries(Object.getOwnPropertyDescriptors(each)).flatMap(([name, { value }]) =>
+          typeof value === 'function' ? [name] : [],
+        ),
+      ),
+      Reflect.get(client, 'connection').listenerCount('commandComplete'),
+    ];
+    await client.query('select');
+    const before = describe();
+    client.release();
+    t.true(await inbox.claim(pool, message, (tx) => t.deepEqual([tx === client, describe()], [true, before])));
+  });
+
+  postgresTest('a claim commits the writes that follow a commit and a begin in its work', async (t) => {
+    const { pool, message } = await setUp(t);
+    const claim = inbox.claim(pool, message, (tx) => tx.query(`${INSERT}; commit; begin; ${INSERT}`));
+    await t.throwsAsync(claim, { code: 'rolled_back', message: /must not commit/ });
+    t.false(await inbox.claim(pool, message, () => t.fail()));
+    t.is(await countRows(pool, 'bookings'), 2);
+  });
+
+  postgresTest('a claim stays unfinished if its work commits, and is then interrupted or fails a query', async (t) => {
+    const { pool, message } = await setUp(t);
+    const { transact } = pgLibrary(pool);
+    const failed = inbox.claim(pool, message, (tx) => tx.query('commit; begin; select 1 / 0'), 'failed');
+    await t.throwsAsync(failed, { code: '22012' });
+    await t.throwsAsync(message.ack(), { code: '22012' });
+    const [own, older] = [await receiveNew(t), await receiveNew(t)];
+    const calls = [
+      () => inbox.claim(pool, own, (tx) => tx.query('commit').then(() => own.release())),
+      () =>
+        transact((tx) => inbox.claim(tx, older, () => (tx as Queryable).query('commit').then(() => older.release()))),
+    ];
+    for (const call of calls) await t.throwsAsync(call, { code: 'suspended' });
+    t.is(await countRows(pool, "phxqueue.inbox where ack ->> 'unfinished' = 'true'"), 3);
+  });
+
+  postgresTest('a half-finished claim ends a step with retries at once', async (t) => {
+    const pool = await installedPool(t);
+    const queue = await (await open(t, url)).createQueue<number>(newName(), SETTINGS);
+    let runs = 0;
+    const action = (message: Message<number>): Promise<boolean> => {
+      runs += 1;
+      return inbox.claim(pool, message, (tx) => tx.query('commit; select 1 / 0'));
+    };
+    const retry = { maxAttempts: 5, backoffMinMs: 1, backoffMaxMs: 1 };
+    queue.work(async (message) => await message.step.run('book', () => action(message), { retry }), {
+      onError: ignore,
+    });
+    await t.throwsAsync(queue.result((await queue.send(1)).id), { message: /the claim is half-finished.*\/book/ });
+    t.is(runs, 2);
+  });
+
+  postgresTest('a claim fails if a query that its work has not awaited turns the commit into a rollback', async (t) => {
+    const { pool, message } = await setUp(t);
+    const failLater = (tx: pg.PoolClient): void =>
+      void tx.query('select').then(() => tx.query('select 1 / 0').catch(ignore));
+    await t.throwsAsync(inbox.claim(pool, message, failLater), { code: 'rolled_back', message: /await every query/ });
+  });
+
+  postgresTest('a failed commit prevents the ack of another message that the work has claimed', async (t) => {
+    const [{ pool, message }, other] = [await setUp(t), await receiveNew(t)];
+    const work = (tx: pg.PoolClient) =>
+      inbox.claim(tx, other, (same) => same.query('insert into seats values (1), (1)'));
+    await t.throwsAsync(inbox.claim(pool, message, work), { code: '23505' });
+    await t.throwsAsync(other.ack(), { code: 'rolled_back' });
+  });
+
+  postgresTest('a claim refuses wrong options of its transaction before it connects', async (t) => {
+    const [pool, message] = [openPool(t, await newDatabase()), await receiveNew(t)];
+    const postgres_js = Object.assign(() => {}, { begin: () => t.fail(), unsafe: () => t.fail() });
+    for (const [db, transaction] of [
+      [pool, 'serializable'],
+      [pool, { isolation: 'serializable' }],
+      [pool, { isolationLevel: 'serializable; drop table bookings' }],
+      [postgres_js, { isolationLevel: 'serializable' }],
+    ]) {
+      const args = [db, message, () => t.fail(), { transaction }];
+      await t.throwsAsync(Reflect.apply(inbox.claim, inbox, args), { code: 'invalid_argument' });
+    }
+    t.is(pool.totalCount, 0);
+  });
+
+  postgresTest('an adapter gets the options, may run the transaction again, and cannot hide an error', async (t) => {
+    const { pool, message } = await setUp(t);
+    const transact = (run: Run) =>
+      pgLibrary(pool).transact((tx) => run({ query: (...args) => (tx as Queryable).query(...args) }));
+    const seen: unknown[] = [];
+    const retrying = {
+      transaction(run: Run, options?: { tag: string }) {
+        seen.push(options);
+        return transact(run).catch(() => transact(run));
+      },
+    };
+    const work = (tx: Queryable) => tx.query(seen.push('work') === 2 ? 'insert into seats values (1), (1)' : INSERT);
+    t.true(await inbox.claim(retrying, message, work, { transaction: { tag: 'a' } }));
+    t.deepEqual([seen, await countRows(pool, 'bookings')], [[{ tag: 'a' }, 'work', 'work'], 1]);
+
+    const hiding = { transaction: (run: Run) => transact(run).catch(ignore) };
+    await t.throwsAsync(
+      inbox.claim(hiding, message, (tx) => tx.query('select 1 / 0'), 'hidden'),
+      { code: '22012' },
+    );
+    const idle = { transaction: async (_: Run) => {} };
+    await t.throwsAsync(inbox.claim(idle, message, ignore, 'idle'), { code: 'invalid_argument' });
+  });
+
+  postgresTest('work may decline in a savepoint of a test that wraps everything in one transaction', async (t) => {
+    const { pool, message } = await setUp(t);
+    const tx = await begin(t, pool);
+    const db = { transaction: (run: Run) => pgLibrary(pool).savepoint(tx, () => run(tx)) };
+    await t.throwsAsync(
+      inbox.claim(db, message, () => JSON.parse('')),
+      { name: 'SyntaxError' },
+    );
+    await t.notThrowsAsync(message.ack());
+  });
+
+  for (const form of ['its own', "the caller's"]) {
+    /** Claims on a pool in this form. */
+    const claim = (pool: pg.Pool, message: Message<number>, text: string, name: string) =>
+      form === 'its own'
+        ? inbox.claim(pool, message, (tx) => tx.query(text), name)
+        : pgLibrary(pool).transact((tx) => inbox.claim(tx as Queryable, message, (same) => same.query(text), name));
+
+    postgresTest(`a claim in ${form} transaction finishes after a change of role, or of the constraints`, async (t) => {
+      const { pool, message } = await setUp(t);
+      const role = `"${randomUUID()}"`;
+      await pool.query(`create role ${role}; grant insert on bookings to ${role}`);
+      const texts = [`set local role ${role}; ${INSERT}`, `set constraints all immediate; ${INSERT}`];
+      for (const text of [...texts, ...texts]) await claim(pool, message, text, text);
+      t.is(await countRows(pool, 'bookings'), texts.length);
+    });
+
+    postgresTest(`a claim in ${form} transaction works on the schema of 0.7.0`, async (t) => {
+      const [pool, message] = [openPool(t, await newDatabase()), await receiveNew(t)];
+      await pool.query(`${releasedSchema('0.7.0')}; ${BOOKINGS}`);
+      await t.throwsAsync(claim(pool, message, `${INSERT}; rollback`, 'a'), { code: 'rolled_back' });
+      for (const name of ['a', 'a', 'b']) await claim(pool, message, INSERT, name);
+      t.is(await countRows(pool, 'bookings'), 2);
+    });
+
+    postgresTest(`serializable claims in ${form} transaction take no predicate lock`, async (t) => {
+      const { pool, message } = await setUp(t, { options: '-c default_transaction_isolation=serializable' });
+      // PostgreSQL keeps the predicate locks of a committed transaction while an older one is open.
+      await (await begin(t, pool)).query('select');
+      await Promise.all(range(5).map((at) => claim(pool, message, INSERT, `${at}`)));
+      const locks =
+        "pg_locks where mode = 'SIReadLock' and database = (select oid from pg_database where datname = current_database())";
+      t.deepEqual([await countRows(pool, locks), await countRows(pool, 'bookings')], [0, 5]);
+    });
+  }
+
+  poolerTest('claims in their own transactions commit, decline and stay half-finished behind a pooler', async (t) => {
+    const [pool, message] = [await installedPool(t, await startPooler(await sharedPostgres(), 2)), await receiveNew(t)];
+    await pool.query(BOOKINGS);
+    const claim = (name: string, text: string) => inbox.claim(pool, message, (tx) => tx.query(text), name);
+    await Promise.all(range(6).map((at) => claim(`${at % 3}`, INSERT)));
+    await t.throwsAsync(claim('declined', `${INSERT}; select 1 / 0`), { code: '22012' });
+    await t.throwsAsync(claim('whole', `commit; ${INSERT}`), { code: 'rolled_back' });
+    t.false(await claim('whole', INSERT));
+    await t.throwsAsync(claim('half', 'commit; select 1 / 0'), { code: '22012' });
+    await t.throwsAsync(claim('half', INSERT), { code: 'partly_committed' });
+    t.is(await countRows(pool, 'bookings'), 4);
+  });
+}
