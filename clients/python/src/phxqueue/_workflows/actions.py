@@ -142,11 +142,11 @@ class Action:
             raise
 
     async def _await(self, name: str, start: Callable[[], object]) -> object:
-        with SqlAlchemyWatch(self.workflow.message, name):
+        with SqlAlchemyWatch(name, is_strict=self.workflow.message._session.is_strict):
             return self._note_success(await await_call(start))
 
     def _block_on(self, name: str, start: Callable[[], object]) -> object:
-        with SqlAlchemyWatch(self.workflow.message, name):
+        with SqlAlchemyWatch(name, is_strict=self.workflow.message._session.is_strict):
             return self._note_success(watch_writes(self.workflow.message._lease, name, lambda: block_on_call(start)))
 
     def _note_success(self, value: object) -> object:

@@ -9,7 +9,6 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from .._delivery import Delivery
 from .._errors import argument_error, logger, mistake
 from .transactions import WRITE
 
@@ -43,9 +42,9 @@ class SqlAlchemyWatch:
     It is a class because `contextlib.contextmanager` fails with an error that is a frozen dataclass.
     """
 
-    def __init__(self, message: Delivery, step: str) -> None:
-        self._message = message
+    def __init__(self, step: str, *, is_strict: bool) -> None:
         self._step = step
+        self._is_strict = is_strict
         self._used = _Used() if _listen() else None
 
     def __enter__(self) -> None:
@@ -58,15 +57,9 @@ class SqlAlchemyWatch:
             return
         written = [each for each, savepoints in list(used.transactions.items()) if savepoints]
         if any(map(is_transaction_open, written)) or any(map(_has_changes, list(used.sessions))):
-            self._report()
-
-    def _report(self) -> None:
-        if not self._message._session.is_strict:
-            return _log_once(self._step)
-        error = mistake(argument_error(_PROBLEM % self._step))
-        # A handler that caught the error could acknowledge the message without the writes.
-        self._message._claims.note_fatal_error(error)
-        raise error
+            if self._is_strict:
+                raise mistake(argument_error(_PROBLEM % self._step))
+            _log_once(self._step)
 
 
 @functools.lru_cache(maxsize=256)

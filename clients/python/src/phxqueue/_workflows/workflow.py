@@ -361,8 +361,8 @@ class Workflow:
         if error := self.scheduler.find_lease_error(call):
             raise error
         name, step, outer = call.name, call.label, call.scope.call
-        if self.refusal is not None and outer is None:
-            raise self.refusal
+        if outer is None and (refusal := self.refusal or self.message._claims.find_fatal_error()):
+            raise refusal
         action = "retry" if call.backoff_ms else {"run": "", "spawn": "", "continue": "run"}.get(call.kind, "wait")
         if action and self._lease.is_in_batch:
             problem = f"{step} cannot {action} in work_batch, which would stop the whole batch: use work"

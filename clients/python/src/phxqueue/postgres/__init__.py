@@ -171,7 +171,8 @@ def _find_own_block(tx: object, work: object, options: Mapping[str, object] | No
         raise argument_error("a claim takes the pool of asyncpg, and not a connection: await aclaim with the pool")
     block = to_own_block(tx, options, is_async=is_async)
     if block is not None and work is NO_WORK:
-        raise argument_error(f"a claim on a {type(tx).__name__} needs work: pass its writes as work=lambda tx: ...")
+        problem = f"a claim needs work, or else a session or connection, not {type(tx).__name__}"
+        raise argument_error(f"{problem}: pass its writes as work=lambda tx: ...")
     return block
 
 

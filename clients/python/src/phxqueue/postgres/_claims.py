@@ -27,6 +27,7 @@ _MARKED_CLAIM = f"case when set_config('phxqueue.marker', %(marker)s, true) is n
 _WITH_WORK = f"select {IN_TEST}, {ADD_MARKER} as markers, txid_current() where {_MARKED_CLAIM}"
 _WITHOUT_WORK = f"select {IN_TEST}, length({ADD_MARKER}) where {_CLAIM}"
 _MARKER_BYTES = 12
+GIVE_NAMES = "give each claim its own name"
 # The SQLSTATE and the text with which the function refuses the row of an unfinished claim.
 _UNFINISHED_CODE = "55000"
 _UNFINISHED_TEXT = re.compile(r"phxqueue\.claim: (an earlier handler of this message ran COMMIT itself.*)")
@@ -58,12 +59,12 @@ class Claim:
             self._message._claims.note_fatal_error(self._fail(error))
             raise error from cause
 
-    def conclude(self, is_new: bool) -> bool:
+    def conclude(self, is_new: bool, *, is_nested: bool = False) -> bool:
         """Returns the call's answer, unless the row that it has found stands for another call's work."""
-        if not is_new and self._outcome.has_returned:
+        if not is_new and (self._outcome.has_returned or is_nested):
             problem = f"{self.statement.label} is called again, and skips its work"
             try:
-                refuse_or_warn(self._is_strict, f"{problem}: give each claim its own name", once=False)
+                refuse_or_warn(self._is_strict, f"{problem}: {GIVE_NAMES}", once=False)
             except PhxQueueError as error:
                 self._fail(error)
                 raise

@@ -48,6 +48,7 @@ also applies to a lenient client in Django, which defers every foreign key.
 """
 
 import contextlib
+import contextvars
 import dataclasses
 import functools
 import inspect
@@ -59,8 +60,8 @@ from typing import Any, Literal
 from .._claim_outcomes import ClaimOutcome, note_own_transaction
 from .._errors import PhxQueueError, argument_error
 from .._working.message import BaseMessage
-from .._working.runners import await_call, block_on_call
-from ._claims import Claim, given_back_error
+from .._working.runners import Finally, await_call, block_on_call
+from ._claims import GIVE_NAMES, Claim, given_back_error
 from ._statements import END_WORK, FIND_MARKER, FIND_UNCOMMITTED, FINISH_CLAIM, Statement, sqlstate_of
 
 _State = Literal["starting", "working", "confirming", "closing"]
@@ -71,6 +72,9 @@ _REFUSED_WRITES = ("22", "23")
 # The outcomes of the claims that have succeeded in a caller's transaction, where a later claim can still undo them.
 # An entry lasts for as long as its message exists.
 _outcomes_by_marker: weakref.WeakValueDictionary[str, ClaimOutcome] = weakref.WeakValueDictionary()
+
+# The claims in whose work the current code runs.
+_enclosing: contextvars.ContextVar[tuple["WorkClaim", ...]] = contextvars.ContextVar("phxqueue_claims", default=())
 
 NO_WORK: Any = object()
 """The default of `work`. It is not None, which is what `work=book()` passes by mistake."""
@@ -161,6 +165,9 @@ class WorkClaim(Claim):
             async with contextlib.AsyncExitStack() as stack:
                 is_savepoint = await block.begin(stack)
                 self._has_own_transaction = not is_savepoint
+                if not is_savepoint and self._is_inside_itself():
+                    # The statement would wait for ever for the row that the outer call has locked.
+                    raise argument_error(f"{self.statement.label} is called inside its own work: {GIVE_NAMES}")
                 new_claim = await self._record(block)
                 if new_claim is not None:
                     self._state = "working"
@@ -184,7 +191,7 @@ class WorkClaim(Claim):
         finally:
             self._running_claims.remove(self._is_stopped)
         self._note_success(block, is_savepoint, new_claim)
-        return self.conclude(new_claim is not None)
+        return self.conclude(new_claim is not None, is_nested=self._is_inside_itself())
 
     async def _record(self, block: Block) -> _NewClaim | None:
         """Inserts the claim and adds its marker. Returns None if the inbox has the claim already."""
@@ -199,11 +206,16 @@ class WorkClaim(Claim):
     async def _call_work(self, block: Block) -> None:
         takes_tx = block.always_passes_tx or _requires_one_argument(self._work)
         work = functools.partial(self._work, block.tx) if takes_tx else self._work
-        with block.around_work(None if self._is_lenient(block) else self._refuse_commit):
+        token = _enclosing.set((*_enclosing.get(), self))
+        refuse = None if self._is_lenient(block) else self._refuse_commit
+        with Finally(lambda: _enclosing.reset(token)), block.around_work(refuse):
             if block.is_async:
                 await await_call(work)
             else:
                 block_on_call(work)
+
+    def _is_inside_itself(self) -> bool:
+        return any(each._outcome is self._outcome and each._state == "working" for each in _enclosing.get())
 
     def _refuse_commit(self) -> PhxQueueError:
         problem = f"the work of {self.statement.label} must not commit, because the claim commits all of it together"
@@ -271,6 +283,7 @@ class WorkClaim(Claim):
         self._outcome.error = None
         if not is_savepoint:
             self._note_commit()
+            self.statement.open_claims.discard(self.statement.label)
             return
         # Normally the caller's own block commits. If its transaction may be implicit, the ack of a new claim needs
         # proof of the commit, except in an application's test.

@@ -165,6 +165,8 @@ class OwnTransaction(OwnCases):
 
     @pytest.mark.parametrize("place", ["plain", "caught", "replaced", "step with retry", "caught step"])
     def test_a_commit_and_an_error_make_a_dead_letter_at_the_next_delivery(self, run, flow, place):
+        shipped = []
+
         async def handle(db, message):
             async def work():
                 await done(db.insert("debit"))
@@ -183,9 +185,11 @@ class OwnTransaction(OwnCases):
             except Exception as error:
                 if "caught" not in place:
                     raise LookupError() if place == "replaced" else error from None
+            if place == "caught step":
+                await done(message.step.run("ship", lambda: shipped.append(message.id)))
 
         assert run(handle, "partly_committed") == ["debit"]
-        assert run.deliveries <= 2
+        assert (run.deliveries <= 2, shipped) == (True, [])
         assert f"the claim of message {flow.sent.id}" in str(flow.dead_letters[0])
         assert "delete the row of phxqueue.inbox" in str(flow.dead_letters[0])
 

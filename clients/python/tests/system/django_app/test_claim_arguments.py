@@ -83,6 +83,28 @@ def test_a_lenient_client_warns_of_a_second_claim_of_a_name(engine, configure, c
     assert caplog.text.count("give each claim its own name") == 1
 
 
+def test_a_claim_inside_its_own_work_is_reported_and_does_not_wait(engine, configure, caplog):
+    def work(message):
+        # Without the check, this limit would end the wait for the outer claim's row.
+        inner = create_engine(engine.url, poolclass=NullPool, connect_args={"options": "-c lock_timeout=5s"})
+        claim(inner, message, work=id)
+
+    with pytest.raises(PhxQueueError, match="inside its own work"):
+        run_handler(lambda message: claim(engine, message, work=lambda _: work(message)), 1)
+    run_handler(lambda message: claim(engine, message, work=lambda tx: claim(tx, message, work=int)), 1)
+    assert caplog.text.count("give each claim its own name") == 1
+
+
+def test_a_claim_that_commits_makes_up_for_an_uncommitted_one(engine, strict_flow):
+    def handle(message):
+        with orm.Session(engine) as session:
+            session.begin()
+            claim(session, message, work=int)
+        claim(engine, message, work=id)
+
+    assert (strict_flow.run(handle, "blocking")["outcome"], strict_flow.errors) == ("acknowledged", [])
+
+
 def test_a_lenient_handler_in_django_may_catch_a_deferred_constraint(admin, configure):
     def work():
         connection.cursor().execute("create temp table late (id int unique deferrable initially deferred)")
