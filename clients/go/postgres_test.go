@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"time"
 
 	"phxqueue"
 )
@@ -73,6 +74,48 @@ func TestRollbackFailsTheEarlierClaimsOfItsTransaction(t *testing.T) {
 		return m.Claim(ctx, phxqueue.Pgx(second), nothing, phxqueue.ClaimName("b"))
 	})
 	is(t, q.Result(ctx, must(q.Send(ctx, "a")).ID, nil), phxqueue.ErrMessageFailed)
+}
+
+// scriptedPool hands out its transaction, which reports the commit.
+type scriptedPool struct {
+	scriptedTx
+	committed bool
+}
+
+type scriptedOptions struct{ level string }
+
+func (p *scriptedPool) BeginTx(context.Context, scriptedOptions) (*scriptedPool, error) {
+	return p, nil
+}
+func (p *scriptedPool) Commit(context.Context) error { p.committed = true; return nil }
+
+func TestClaimRefusesTxOptionsThatItCannotApply(t *testing.T) {
+	ctx, d, pool := t.Context(), &phxqueue.Delivery{}, &scriptedPool{}
+	option := phxqueue.ClaimTxOptions(&scriptedOptions{"serializable"})
+	_, err := phxqueue.ClaimPgx(ctx, pool, d, func(*scriptedPool) error { return nil }, option)
+	refuses(t, err, "a phxqueue_test.scriptedOptions, not a *phxqueue_test.scriptedOptions")
+	refuses(t, d.Claim(ctx, phxqueue.Pgx(pool), func() error { return nil }, option), "opens no transaction")
+}
+
+func TestInterruptedWorkIsNeitherFinishedNorCommitted(t *testing.T) {
+	for _, timeout := range []time.Duration{time.Millisecond, -1} {
+		ctx, q := newQueue(t, phxqueue.MaxAttempts(1))
+		pool, ended := &scriptedPool{scriptedTx: scriptedTx{answers: []bool{true, true}}}, make(chan error, 1)
+		must(q.StartWorker(ctx, phxqueue.WorkOptions{Timeout: timeout}, phxqueue.Handle(func(stopped context.Context, m *text) error {
+			ended <- errorOf(phxqueue.ClaimPgx(ctx, pool, m, func(*scriptedPool) error {
+				if timeout < 0 {
+					q.Cancel(ctx, m.ID)
+					m.Progress(ctx, 1) // It finds that the lease is lost.
+				}
+				<-stopped.Done()
+				return nil
+			}))
+			return nil
+		})))
+		must(q.Send(ctx, "a"))
+		is(t, next(t, ended), phxqueue.ErrRolledBack)
+		equal(t, *pool, scriptedPool{scriptedTx: scriptedTx{answers: []bool{true}, rolledBack: true}})
+	}
 }
 
 // recordingTx notes the arguments of each query, and answers with a text.

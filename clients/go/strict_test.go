@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"math/big"
 	"net/http"
+	"reflect"
 	"strings"
 	"sync"
 	"testing"
@@ -27,6 +28,15 @@ type (
 		Leaf     *unexported
 	}
 )
+
+// reflectTagged returns a struct with a tag on an unexported field, which go vet does not allow in source code.
+func reflectTagged() any {
+	v := reflect.New(reflect.StructOf([]reflect.StructField{
+		{Name: "cents", PkgPath: "shop", Type: reflect.TypeFor[int](), Tag: `json:"cents"`},
+	}))
+	*(*int)(v.UnsafePointer()) = 1
+	return v.Interface()
+}
 
 // lines collects a client's log.
 type lines chan string
@@ -59,6 +69,7 @@ func TestStrictClientRefusesABodyThatWouldChangeAndAnotherWarnsOnce(t *testing.T
 		"body.names[1] is not UTF-8": struct {
 			Names []string `json:"names"`
 		}{[]string{"a", "\xff"}},
+		"body.cents has a json tag":        reflectTagged(),
 		"body has a key that is not UTF-8": map[string]int{"\xff": 1},
 		"body.ID has the JSON name of another": struct {
 			Buyer

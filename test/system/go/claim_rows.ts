@@ -122,7 +122,8 @@ async function checkKill(t: ExecutionContext, scene: Scene, worker: Run, author:
   t.deepEqual(await takeEnd(scene, id), { end: 'half-finished', bookings: ['debit'] }, 'work commits and is killed');
 }
 
-async function send({ queue }: Scene, script: Script): Promise<string> {
+/** Sends a script, and resolves to the id of its message. */
+export async function send({ queue }: Scene, script: Script): Promise<string> {
   return (await queue.send(JSON.stringify(script))).id;
 }
 

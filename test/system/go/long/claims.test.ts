@@ -16,6 +16,7 @@ const CASES: readonly Case[] = [
   ['none', 'fail after commit', 'first', 2],
   ['none', 'roll back', 'redelivered', 2],
   ['SQL error in a savepoint', 'return', 'first', 1],
+  ['commit', 'return', 'first', 2],
   ['panic', 'return', 'redelivered', 2],
   ['postponement', 'return', 'redelivered', 1],
   ['postponement', 'ignore', 'redelivered', 1],
@@ -39,6 +40,12 @@ for (const driver of DRIVERS) {
     startRelay(t, pool, client);
     await untilRelayed(pool);
     t.deepEqual((await readyBodies(other)).sort(), expected.sort());
+  });
+
+  goTest(`${driver}: work that fails after its own commit makes a dead letter`, async (t, { queue, start }) => {
+    await start(driver, 'mishaps');
+    const { id } = await queue.send('error after a commit', { headers: { reaction: 'ignore' } });
+    await t.throwsAsync(queue.result(id, PATIENT), { message: /partly_committed: the claim "work" of message/ });
   });
 
   goTest(`${driver}: each option of a send passes the outbox as it does from Node.js`, async (t, scene) => {

@@ -65,6 +65,10 @@ func (s *service) cause(mishap string, tx transaction, m *message) error {
 		return tx.rollback()
 	case "rollback to a savepoint":
 		return tx.exec("rollback to before_claim")
+	case "commit":
+		return tx.exec("commit")
+	case "error after a commit":
+		return errors.Join(tx.exec("commit"), errPlanned)
 	case "follow-up":
 		return s.other.SendOnAck(m, "follow-up")
 	}
