@@ -20,7 +20,32 @@ func findLoss(v reflect.Value, s *shape, text []byte) string {
 	if bytes.Contains(text, []byte(`\ufffd`)) || bytes.Contains(text, []byte("\uFFFD")) {
 		return search{pointerMarshalers | lossyStructs | texts, inspectWithTexts}.in(v, s, 0)
 	}
-	return search{pointerMarshalers | lossyStructs, inspectStructure}.in(v, s, 0)
+	return search{pointerMarshalers | lossyStructs, inspectUnlessPlain}.in(v, s, 0)
+}
+
+// inspectUnlessPlain spares the usual map[string]any a search by reflection, which allocates for each entry.
+func inspectUnlessPlain(v reflect.Value, s *shape) (problem string, descends bool) {
+	if (v.Kind() == reflect.Map || v.Kind() == reflect.Interface) && v.CanInterface() && isPlain(v.Interface()) {
+		return "", false
+	}
+	return inspectStructure(v, s)
+}
+
+func isPlain(value any) bool {
+	switch value := value.(type) {
+	case nil, string, bool, int, int64, float64:
+		return true
+	case []any:
+		return !slices.ContainsFunc(value, func(element any) bool { return !isPlain(element) })
+	case map[string]any:
+		for _, member := range value {
+			if !isPlain(member) {
+				return false
+			}
+		}
+		return true
+	}
+	return false
 }
 
 func inspectStructure(v reflect.Value, s *shape) (problem string, descends bool) {
