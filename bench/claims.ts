@@ -19,6 +19,8 @@ import { median, medianRatio } from './storage/medians.js';
 
 /** The claims per second of each round. */
 type Rates = { with_work: number[]; without_work: number[] };
+/** What bench/claims/rounds.py prints. */
+type PythonRates = { cases: Record<string, Rates>; pool: { in_own: number[]; in_callers: number[] } };
 
 const CLAIMS_PER_ROUND = 20;
 
@@ -86,15 +88,17 @@ async function measure(database: string, url: string, rounds: number): Promise<v
     await tx.query(`${outbox.installSql}; create table bookings (note text)`);
     const queue = await client.createQueue<number>('claims', { partitions: 1 });
     const args = ['bench/claims/rounds.py', database, url, `${rounds}`, `${CLAIMS_PER_ROUND}`];
+    const python: PythonRates = JSON.parse((await promisify(execFile)(PYTHON, args)).stdout);
     const cases: Record<string, Rates> = {
       pg: await measureNode(tx, queue, 1, rounds),
       'pg, 10 in a transaction': await measureNode(tx, queue, 10, rounds),
-      ...JSON.parse((await promisify(execFile)(PYTHON, args)).stdout),
+      ...python.cases,
     };
     const rows = Object.entries(cases).map(([name, rates]) => rowOf(name, rates.with_work, rates.without_work));
     printTable(['claims per second', 'with work', 'without', 'ratio'], rows);
     const own = rowOf('pg', ...(await measureOwn(pool, queue, rounds)));
-    printTable(['claims per second', 'own transaction', "caller's", 'ratio'], [own]);
+    const own_python = rowOf('psycopg', python.pool.in_own, python.pool.in_callers);
+    printTable(['claims per second', 'own transaction', "caller's", 'ratio'], [own, own_python]);
   } finally {
     await Promise.all([tx.end(), pool.end(), client.close()]);
   }

@@ -7,29 +7,22 @@ import time
 import uuid
 
 import psycopg
+from psycopg_pool import ConnectionPool
 
 import phxqueue
 from phxqueue.postgres import claim
 
 
-def measure(tx, queue, block, rounds, claims):
-    def book():
-        tx.execute("insert into bookings values (%s)", ["note"])
+def book(tx):
+    tx.execute("insert into bookings values (%s)", ["note"])
 
-    def with_work(message):
-        with block():
-            claim(tx, message, uuid.uuid4().hex, work=book)
 
-    def without_work(message):
-        with tx.transaction():
-            if claim(tx, message, uuid.uuid4().hex):
-                book()
-
-    rates = {"with_work": [], "without_work": []}
+def measure(forms, queue, rounds, claims):
+    rates = {form.__name__: [] for form in forms}
     for number in range(rounds):
         queue.send(number)
         [message] = queue.receive(wait_ms=10_000)
-        for form in (with_work, without_work) if number % 2 else (without_work, with_work):
+        for form in forms if number % 2 else reversed(forms):
             start = time.perf_counter()
             for _ in range(claims):
                 form(message)
@@ -38,9 +31,34 @@ def measure(tx, queue, block, rounds, claims):
     return rates
 
 
+def forms_on_connection(tx, block):
+    def with_work(message):
+        with block():
+            claim(tx, message, uuid.uuid4().hex, work=book)
+
+    def without_work(message):
+        with tx.transaction():
+            if claim(tx, message, uuid.uuid4().hex):
+                book(tx)
+
+    return [with_work, without_work]
+
+
+def forms_on_pool(pool):
+    def in_own(message):
+        claim(pool, message, uuid.uuid4().hex, work=book)
+
+    def in_callers(message):
+        with pool.connection() as tx, tx.transaction():
+            claim(tx, message, uuid.uuid4().hex, work=book)
+
+    return [in_own, in_callers]
+
+
 if __name__ == "__main__":
     database, url, *counts = sys.argv[1:]
-    with psycopg.connect(database) as tx, phxqueue.connect(url) as client:
+    with psycopg.connect(database) as tx, ConnectionPool(database, min_size=1) as pool, phxqueue.connect(url) as client:
         blocks = {"psycopg, idle": contextlib.nullcontext, "psycopg, in a block": tx.transaction}
-        queue = client.queue("claims")
-        print(json.dumps({name: measure(tx, queue, block, *map(int, counts)) for name, block in blocks.items()}))
+        arguments = (client.queue("claims"), *map(int, counts))
+        cases = {name: measure(forms_on_connection(tx, block), *arguments) for name, block in blocks.items()}
+        print(json.dumps({"cases": cases, "pool": measure(forms_on_pool(pool), *arguments)}))
