@@ -135,8 +135,8 @@ async function send<Input, Body>(
   const encode = target instanceof Queue ? Queue.encoderOf(target) : (value: Input) => JSON_FORMAT.encode(value);
   const given = optionsObject('outbox.send', options, client.is_strict);
   checkNames(client, SEND_NAMES, given);
-  const copy = copyOptions(given);
+  const copy = copyOptions(given, client);
   copy.headers[OUTBOX_ID_HEADER] = outboxId;
-  await sendOne({ queue, encode, sender: { add } }, body, copy);
+  await sendOne({ queue, encode, client, sender: { add } }, body, copy);
   return { outboxId };
 }

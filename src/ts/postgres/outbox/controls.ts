@@ -70,7 +70,7 @@ export async function signal<Input, Body>(
 ): Promise<void> {
   const database = adaptForSend(tx, 'signal', strictnessOf(target));
   checkName('signal', name);
-  const text = encodeValue(`signal "${name}"`, value, SIGNAL_VALUE_BYTES_MAX);
+  const text = encodeValue(`signal "${name}"`, value, SIGNAL_VALUE_BYTES_MAX, strictnessOf(target));
   const id = toSignalId(SIGNAL_OPTIONS.read(options).id);
   await addControl(database, 'signal', target, selector, { name, value: text, id });
 }
@@ -85,7 +85,8 @@ async function addControl<Input, Body>(
   const call = `outbox.${action}`;
   const queue = queueNameOf(call, target);
   const kind = target instanceof MessageKind ? target.name : undefined;
-  const message = toAscii(JSON.stringify({ [action]: fields, ...readSelector(call, selector, kind) }));
+  const selected = readSelector(call, selector, kind, strictnessOf(target));
+  const message = toAscii(JSON.stringify({ [action]: fields, ...selected }));
   const problem = await database.query('select phxqueue.add_control($1, $2, $3) as result', [queue, action, message]);
   if (typeof problem === 'string') throw new PhxQueueError('upgrade_required', `${call}: ${problem}`);
 }
@@ -108,7 +109,12 @@ export function strictnessOf<Input, Body>(given: string | SendTarget<Input, Body
 }
 
 /** Returns the selector as the HTTP API takes it. `target_kind` is the kind that was passed in place of a queue. */
-function readSelector(call: string, selector: SelectorFields, target_kind: string | undefined): object {
+function readSelector(
+  call: string,
+  selector: SelectorFields,
+  target_kind: string | undefined,
+  client: Strictness,
+): object {
   const { outboxId, dedupId } = typeof selector === 'object' && selector !== null ? selector : ({} as SelectorFields);
   if ((outboxId === undefined) === (dedupId === undefined)) {
     throw argumentError(
@@ -122,7 +128,7 @@ function readSelector(call: string, selector: SelectorFields, target_kind: strin
   }
   const kind = selector.kind ?? target_kind;
   const key = selector.key ?? undefined;
-  const tenant = tenantOf(selector);
+  const tenant = tenantOf(selector, client);
   checkText('dedup_id', dedupId, SDK_ERRORS);
   if (key !== undefined) checkText('key', key, SDK_ERRORS);
   if (tenant !== undefined && tenant !== '') checkText('tenant', tenant, SDK_ERRORS);

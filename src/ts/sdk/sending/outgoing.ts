@@ -182,7 +182,7 @@ export function copyOptions(
  * Reads the tenant. A value of another type is ignored, except beside a `dedupId`, where the check refuses it: the ids
  * of different customers would collide.
  */
-export function tenantOf({ tenant: given, dedupId }: MessageOptions, client = LENIENT): string | undefined {
+export function tenantOf({ tenant: given, dedupId }: MessageOptions, client: Strictness): string | undefined {
   const tenant = readField('tenant', given) as string | undefined;
   if (tenant === undefined || typeof tenant === 'string' || (dedupId ?? undefined) !== undefined) return tenant;
   return ignoreOption('tenant', tenant, 'a string', client);

@@ -8,6 +8,7 @@ import {
   type Queue,
   textCodec,
 } from '../../../../src/ts/index.js';
+import { outbox } from '../../../../src/ts/postgres/outbox.js';
 import { hasWarned } from '../../../../src/ts/sdk/base/errors.js';
 import { untilIdle } from '../../../../src/ts/testing.js';
 import { addGateway } from '../../../gateway/fixture.js';
@@ -33,6 +34,8 @@ const ANY_LATER = { '~standard': { validate: async (value: unknown) => ({ value 
 const ONE_WAY = { encode: () => Buffer.from('1'), decode: () => JSON.parse('') };
 const HOURLY = { everyMs: 3_600_000, body: 1 };
 const FILTERED = ['new', 'default'].map((name) => ({ name, kinds: ['a'] }));
+/** A transaction that accepts every statement. */
+const TX = untyped({ query: async () => ({ rows: [] }) });
 const idle = (): void => undefined;
 
 /** The queue has one message, which is leased, and has the `dedupId` "first". */
@@ -68,6 +71,9 @@ const MISTAKES: readonly [title: string, refusal: RegExp, call: Call][] = [
     (q) => q.source('s').send([untyped({ body: 1, priority: 'high' })], { firstSequence: 1 })],
   ['NaN in a schedule', /^body is NaN/, (q) => q.schedule('s', { ...HOURLY, body: Number.NaN })],
   ['a priority in a schedule', /^priority must be/, (q) => q.schedule('s', untyped({ ...HOURLY, priority: 'high' }))],
+  ['a priority in the outbox', /^priority must be/, (q) => outbox.send(TX, q, 1, untyped({ priority: 'high' }))],
+  ['headers in the outbox', /^headers must be/, (q) => outbox.send(TX, q, 1, untyped({ headers: 1 }))],
+  ['NaN in a signal of the outbox', /^value is NaN/, (q) => outbox.signal(TX, q, { dedupId: 'a' }, 's', 0 / 0)],
   ['an option of queue()', /"shema"/, (q, { client }) => client.queue(q.name, untyped({ shema: ANY }))],
   ['an option of a receive', /"wait"/, (q) => q.receive(untyped({ wait: 1 }))],
   ['an option of a worker', /"concurency"/, (q) => q.work(idle, untyped({ concurency: 2 })).close()],
