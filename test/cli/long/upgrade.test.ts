@@ -3,6 +3,7 @@
 import { join } from 'node:path';
 import test from 'ava';
 import { storeTool } from '../../../src/ts/cli/store_tool.js';
+import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/queue_api/feature_levels.js';
 import { StoreCluster } from '../../store/store_fixture.js';
 import { like } from '../../support/like.js';
 
@@ -17,13 +18,14 @@ test.serial('store_tool_main upgrade reports the level of real stores, and rejec
     });
     return { status, text: lines.join('\n') };
   };
-  like(t, JSON.parse((await run('upgrade', '--json')).text), { level: 7, target_level: 7, reasons: [] });
-  t.deepEqual(await run('upgrade'), { status: 0, text: 'the feature level is already 7' });
+  const level = FEATURE_LEVEL_MAX;
+  like(t, JSON.parse((await run('upgrade', '--json')).text), { level, target_level: level, reasons: [] });
+  t.deepEqual(await run('upgrade'), { status: 0, text: `the feature level is already ${level}` });
   const [{ page }] = JSON.parse((await run('status', '--json')).text);
-  like(t, page, { feature_level: 7, feature_level_max: 7 });
+  like(t, page, { feature_level: level, feature_level_max: level });
 
   const refused = await run('upgrade', '--level', '99');
   t.is(refused.status, 1);
-  t.regex(refused.text, /replica 1 supports only feature level 7/);
+  t.regex(refused.text, new RegExp(`replica 1 supports only feature level ${level}`));
   t.is((await run('upgrade', 'status')).status, 2);
 });
