@@ -71,6 +71,8 @@ export function claimRowsTest(title: string, author: Author, own_rows: readonly 
   const run = async (t: ExecutionContext, scene: Scene): Promise<void> => {
     const tables = 'create table skew (n int); create table deferred (n int unique deferrable initially deferred)';
     await scene.pool.query(tables);
+    // No row needs a third attempt, so a wrong client fails instead of retrying for ever.
+    await scene.queue.update({ maxAttempts: 3 });
     const worker = await scene.start(author, 'script', await startBreakingProxy(t, scene.database));
     for (const row of [...ROWS, ...own_rows]) {
       for (const catches of [false, true]) await checkRow(t, scene, worker, row, catches);
@@ -112,7 +114,7 @@ async function checkRow(t: ExecutionContext, scene: Scene, worker: Run, row: Row
 
 async function checkKill(t: ExecutionContext, scene: Scene, worker: Run, author: Author): Promise<void> {
   await kill(worker);
-  await scene.queue.update({ leaseMs: KILL_LEASE_MS });
+  await scene.queue.update({ leaseMs: KILL_LEASE_MS, maxAttempts: 0 });
   const victim = await scene.start(author, 'script');
   const id = await send(scene, { attempts: [[[DEBIT, 'commit', 'hang']]], catches: true, serializable: false });
   await victim.prints('hanging');
