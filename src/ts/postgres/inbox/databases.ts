@@ -76,7 +76,7 @@ export function openerOf(db: Database | Transaction): Opener | undefined {
   // Kysely
   if (has('executeQuery')) return (options) => transactWithKysely.bind(undefined, db, readIsolationLevel(options));
   // TypeORM
-  if (has('query')) return (options) => withTextFirst(db, 'transaction', options);
+  if (has('getRepository')) return (options) => withTextFirst(db, 'transaction', options);
   // Drizzle, Knex, Prisma 8, or the application's own adapter. Knex reports a failed commit just in this form of its call.
   const drizzle_client = fieldOf(db, '$client');
   if (isPool(drizzle_client)) guardPool(drizzle_client);

@@ -29,6 +29,7 @@ const SERIALIZABLE: Record<string, unknown> = {
   postgres_js: 'isolation level serializable',
   prisma6: { isolationLevel: 'Serializable' },
   prisma7: { isolationLevel: 'Serializable' },
+  prisma8: { isolationLevel: 'Serializable' },
   sequelize: { isolationLevel: 'SERIALIZABLE' },
   typeorm: 'SERIALIZABLE',
 };
@@ -63,7 +64,9 @@ await inbox.install(pool);
 await pool.query(`${BOOKINGS}; ${OWN_TABLES}`);
 for (const [title, run] of [...WORK_CASES, ...(name === 'sequelize' ? [] : COMMIT_CASES), ...OWN_CASES]) {
   console.log(title);
-  await run(setup).catch((error: unknown) => {
+  // Prisma 6 never returns the connection of a failed commit, so these cases would use up one pool.
+  const needs_new_pool = name === 'prisma6' && / (constraint|failure|commits), if /.test(title);
+  await run(needs_new_pool ? { ...setup, ...(await openExample(breaker.url)) } : setup).catch((error: unknown) => {
     console.error('failed:', title, error);
     process.exitCode = 1;
   });
