@@ -2,6 +2,7 @@ import { shareClass } from '../../common/copies.js';
 import { asChoice } from '../../common/options/option_values.js';
 import { readField } from '../../common/queue_api/message_check.js';
 import { OVERRIDABLE_SETTINGS } from '../../common/queue_api/queue_settings.js';
+import { describeValue } from '../../common/text/describe.js';
 import { argumentError, PhxQueueError } from '../base/errors.js';
 import { OptionReader, optionsObject, withoutIndex } from '../base/options.js';
 import { formatInstant, pathOf, toCamelCase, toCamelName, toSnakeCase } from '../formats/wire.js';
@@ -136,7 +137,9 @@ export class Group {
       ? fields.some((name) => name in filter) &&
         fields.every((name) => !(name in filter) || typeof texts[name] === 'string')
       : filter === undefined || filter === null || typeof filter === 'boolean';
-    if (!is_valid) throw argumentError('the filter of a purge needs a tenant or a key, and both must be strings');
+    if (!is_valid) {
+      throw argumentError(`the filter of a purge needs a tenant or a key as a string, not ${describeValue(filter)}`);
+    }
     // JSON would leave out inherited fields, and the purge would then discard everything.
     const options = { body: is_filter ? { ...filter, ...texts } : undefined, changeOf: this.#queue };
     return (await this.#session.request<{ count: number }>('POST', `${this.#path}/purge`, options)).count;

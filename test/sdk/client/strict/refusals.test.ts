@@ -209,6 +209,7 @@ test('every client refuses an unknown option of a replay, a redrive, a drop and 
       () => queue.redriveDeadLetters(untyped({ all: true, ...unknown })),
       () => Reflect.apply(queue.dropDeadLetters, queue, [{ all: true }, unknown]),
       () => queue.dropDeadLetters(untyped({ all: true, ...unknown })),
+      () => group.purge(untyped(unknown)),
       () => group.purge(untyped({ key: 'k', ...unknown })),
       () => Reflect.apply(group.purge, group, [undefined, unknown]),
     ];
