@@ -161,6 +161,16 @@ func TestConnectChecksTheCertificateAndTheKey(t *testing.T) {
 	connect(t, config)
 }
 
+func TestCreateQueueRefusesASettingThatDiffersFromTheQueue(t *testing.T) {
+	ctx, q := newQueue(t, phxqueue.Lease(time.Minute))
+	for _, strict := range []bool{false, true} {
+		client := connect(t, phxqueue.Config{Strict: strict})
+		must(client.CreateQueue(ctx, q.Name(), phxqueue.Lease(time.Minute)))
+		is(t, errorOf(client.CreateQueue(ctx, q.Name(), phxqueue.Lease(time.Hour))), phxqueue.ErrQueueExists)
+	}
+	equal(t, must(q.Info(ctx)).Lease.Duration(), time.Minute)
+}
+
 func TestSettingsReachQueuesAndGroups(t *testing.T) {
 	ctx, q := newQueue(t, phxqueue.Lease(time.Minute), phxqueue.MaxAttempts(0), phxqueue.MinBackoff(time.Second),
 		phxqueue.MaxBackoff(2*time.Second), phxqueue.StrictOrder(true), phxqueue.Rate(1.5), phxqueue.Concurrency(3),

@@ -3,6 +3,8 @@ package phxqueue_test
 import (
 	"bytes"
 	"context"
+	"encoding/json"
+	"math/big"
 	"net/http"
 	"strconv"
 	"sync/atomic"
@@ -117,6 +119,26 @@ func TestMessageKeepsItsBytesAndOptions(t *testing.T) {
 	equal(t, must(q.Status(ctx, sent.ID)).DueAt, at.UTC())
 	is(t, q.Reschedule(ctx, sent.ID, 0), nil)
 	equal(t, next(t, messages).ID, sent.ID)
+}
+
+func TestHandlerGetsTheBodyThatWasSent(t *testing.T) {
+	type pdf []byte
+	assertRoundTrip(t, `"é" <b>`, `"\"é\" <b>"`)
+	assertRoundTrip(t, []byte{0, 255}, "\x00\xff")
+	assertRoundTrip(t, pdf{0, 255}, `"AP8="`)
+	assertRoundTrip(t, json.RawMessage(`{"a":1}`), `{"a":1}`)
+	assertRoundTrip(t, payout{*big.NewInt(1200)}, `{"Amount":1200}`)
+}
+
+// assertRoundTrip checks the bytes that other clients read, and the value that a handler of the body's type gets.
+func assertRoundTrip[T any](t *testing.T, body T, stored string) {
+	t.Helper()
+	ctx, q := newQueue(t)
+	must(q.Send(ctx, body))
+	equal(t, string(next(t, drain[[]byte](t, q)).Body), stored)
+	ctx, q = newQueue(t)
+	must(q.Send(ctx, body))
+	equal(t, next(t, drain[T](t, q)).Body, body)
 }
 
 func TestInvalidMessageFailsItsWholeBatch(t *testing.T) {
