@@ -8,7 +8,7 @@ from django.db import transaction
 from flows import done
 from support import PATIENT, TIMEOUT_S, status, until
 
-from phxqueue import PhxQueueError
+from phxqueue import PhxQueueError, connect
 
 
 async def caught_query_error(db, _):
@@ -50,6 +50,14 @@ class Cases:
     open = staticmethod(open_handle)
 
     @pytest.fixture
+    def strict(self, flow):
+        """Gives the workers of `run` a strict client."""
+        with connect(flow.url, strict=True, **PATIENT) as flow.client:
+            flow.queue = flow.client.queue(flow.queue.name)
+            yield
+            flow.close(timeout_ms=0)
+
+    @pytest.fixture
     def run(self, admin, flow, library):
         """Returns a function that handles a message until it has ended, and returns the booked texts.
 
@@ -80,12 +88,6 @@ class Cases:
         admin.execute("delete from phxqueue.inbox")
         run.deliveries = 0
         return run
-
-
-class Strict(Cases):
-    @pytest.fixture(autouse=True)
-    def strict(self, monkeypatch):
-        monkeypatch.setitem(PATIENT, "strict", True)
 
 
 class WithWork(Cases):
@@ -264,7 +266,8 @@ class WithCommitInWork(Cases):
         assert (run(handle), flow.errors, run.deliveries) == (["delivery 1"], [], 2)
 
 
-class WithStrictClient(Strict):
+@pytest.mark.usefixtures("strict")
+class WithStrictClient(Cases):
     @both_places
     def test_a_commit_through_sqlalchemy_is_refused(self, run, flow, library, in_block):
         if "sqlalchemy" not in library:

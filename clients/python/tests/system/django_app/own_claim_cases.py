@@ -9,7 +9,7 @@ from claim_handles import INSERT
 from commit_proxy import commit_proxy
 from django.db import connections
 from flows import done, fail
-from support import PATIENT, ROOT
+from support import ROOT
 
 from phxqueue import PhxQueueError, postgres
 from phxqueue.postgres._statements import sqlstate_of
@@ -34,11 +34,6 @@ class OwnCases(Cases):
         for name in ("watch_psycopg", "watch_sqlalchemy", "watch_session", "expect_commit"):
             monkeypatch.setattr(f"phxqueue.postgres._handles.{name}", None)
         monkeypatch.setattr("phxqueue.django._claims.watch_atomic", None)
-
-    @pytest.fixture
-    def strict(self, monkeypatch):
-        """A test lists this fixture before `run`."""
-        monkeypatch.setitem(PATIENT, "strict", True)
 
 
 class OwnTransaction(OwnCases):
