@@ -1,7 +1,8 @@
 /**
- * `npm run bench -- stable-keys`: the cost of the setting `stable_keys`, and that of its code to other queues.
- * docs/internals/benchmarks.md describes the method.
+ * `npm run bench -- stable-keys`: the cost of the setting `stable_keys`, that of its code to other queues, and that of a
+ * strict client. docs/internals/benchmarks.md describes the method.
  */
+import { randomUUID } from 'node:crypto';
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import pg from 'pg';
@@ -18,13 +19,24 @@ import { NO_COST, type Row } from './common/row.js';
 import { median } from './storage/medians.js';
 
 const BODY = '.'.repeat(100);
+const ORDER = {
+  id: 'order-20481',
+  customer: { id: 48_213, email: 'customer@example.com' },
+  placed_at_ms: 1_700_000_000_000,
+  items: [
+    { sku: 'A-1001', count: 2, price: 19.99 },
+    { sku: 'B-2002', count: 1, price: 5.5 },
+  ],
+  is_gift: false,
+};
 const IN_FLIGHT = 1_000;
 const WARM_UP_ROUNDS = 2;
 const RELAYED_ROWS = 'select phxqueue.send($1, $2) from generate_series(1, $3::int)';
 
 /** One of the two queues of a comparison. */
 interface Contender {
-  readonly queue: sdk.Queue<string>;
+  readonly queue: sdk.Queue<unknown>;
+  readonly payload_bytes: number;
   /** Sends `IN_FLIGHT` messages. */
   send(): Promise<unknown>;
 }
@@ -38,7 +50,9 @@ async function measureRound({ queue, send }: Contender, count: number): Promise<
   const handled = new Promise<void>((resolve) => {
     finish = resolve;
   });
-  const worker = queue.work(() => (--left === 0 ? finish() : undefined), { concurrency: IN_FLIGHT });
+  // Like a real handler, this one reads the body.
+  const handle = ({ body }: sdk.Message<unknown>): void => (body !== undefined && --left === 0 ? finish() : undefined);
+  const worker = queue.work(handle, { concurrency: IN_FLIGHT });
   for (let sent = 0; sent < batches; sent += 1) await send();
   await handled;
   await worker.close();
@@ -51,7 +65,7 @@ async function compare(
   engine: Engine,
   name: string,
   ratio: string,
-  pair: Contender[],
+  pair: readonly Contender[],
 ): Promise<Row[]> {
   progress(`stable-keys: ${engine}, ${name}`);
   const rates = pair.map((): number[] => []);
@@ -65,15 +79,16 @@ async function compare(
   const [base = [], own = []] = rates;
   const ratios = own.map((per_s, at) => per_s / (base[at] ?? Number.NaN));
   const details = { [ratio]: median(ratios), lowest: Math.min(...ratios), highest: Math.max(...ratios) };
-  const about = { subject: 'stable-keys', engine, case: name, payload_bytes: BODY.length, concurrency: IN_FLIGHT };
+  const payload_bytes = pair[0]?.payload_bytes ?? 0;
+  const about = { subject: 'stable-keys', engine, case: name, payload_bytes, concurrency: IN_FLIGHT };
   return [{ ...about, items_per_s: median(own), failed: 0, ...latenciesOf([]), ...NO_COST, details }];
 }
 
-/** Calls `use` with a client of one new node. Both are those of `checkout`, or else of this one. */
+/** Calls `use` with a client of one new node, and the node's URL. Both are those of `checkout`, or else of this one. */
 async function withNode<T>(
   engine: Engine,
   checkout: string | null,
-  use: (client: sdk.Client) => Promise<T>,
+  use: (client: sdk.Client, url: string) => Promise<T>,
 ): Promise<T> {
   const cluster = await ServeCluster.start({ nodes: 0 });
   const run = async (): Promise<T> => {
@@ -83,17 +98,25 @@ async function withNode<T>(
     const { connect }: typeof sdk =
       checkout === null ? sdk : await import(pathToFileURL(resolve(join(checkout, 'dist/src/ts/client.js'))).href);
     const client = await connect(node.url);
-    return use(client).finally(() => client.close());
+    return use(client, node.url).finally(() => client.close());
   };
   return withCleanup(() => cluster.close(), run);
 }
 
-function sendingDirectly(queue: sdk.Queue<string>): Contender {
-  return { queue, send: () => Promise.all(Array.from({ length: IN_FLIGHT }, () => queue.send(BODY))) };
+function sendingDirectly(queue: sdk.Queue<unknown>): Contender {
+  return { queue, payload_bytes: BODY.length, send: () => sendMany(queue, BODY) };
 }
 
-async function createPair(client: sdk.Client): Promise<sdk.Queue<string>[]> {
-  return [await client.createQueue<string>('plain'), await client.createQueue<string>('stable', { stableKeys: true })];
+function sendingOrders(queue: sdk.Queue<unknown>): Contender {
+  return { queue, payload_bytes: JSON.stringify(ORDER).length, send: () => sendMany(queue, ORDER) };
+}
+
+function sendMany(queue: sdk.Queue<unknown>, body: unknown): Promise<unknown> {
+  return Promise.all(Array.from({ length: IN_FLIGHT }, () => queue.send(body)));
+}
+
+async function createPair(client: sdk.Client): Promise<sdk.Queue<unknown>[]> {
+  return [await client.createQueue('plain'), await client.createQueue('stable', { stableKeys: true })];
 }
 
 async function measurePlain(options: Options, engine: Engine): Promise<Row[]> {
@@ -104,7 +127,7 @@ async function measurePlain(options: Options, engine: Engine): Promise<Row[]> {
   }
   return withNode(engine, checkout, (other) =>
     withNode(engine, null, async (own) => {
-      const queues = [await other.createQueue<string>('plain'), await own.createQueue<string>('plain')];
+      const queues = [await other.createQueue('plain'), await own.createQueue('plain')];
       return compare(options, engine, 'without the setting', 'of_checkout', queues.map(sendingDirectly));
     }),
   );
@@ -124,6 +147,7 @@ async function measureOutbox(options: Options, engine: Engine): Promise<Row[]> {
     await outbox.install(pool);
     const pair = (await createPair(client)).map((queue) => ({
       queue,
+      payload_bytes: BODY.length,
       send: () => pool.query(RELAYED_ROWS, [queue.name, JSON.stringify(BODY), IN_FLIGHT]),
     }));
     const relay = outbox.relay({ pool, client });
@@ -135,12 +159,34 @@ async function measureOutbox(options: Options, engine: Engine): Promise<Row[]> {
   );
 }
 
+/** Compares a strict client with a lenient one on queues with equal settings, and then measures the setting that it implies. */
+function measureStrict(options: Options, engine: Engine): Promise<Row[]> {
+  return withNode(engine, null, async (lenient, url) => {
+    const strict = await sdk.connect(url, { strict: true });
+    const create = async (client: sdk.Client, stableKeys: boolean): Promise<Contender> =>
+      sendingOrders(await client.createQueue(randomUUID(), { stableKeys }));
+    const cases = [
+      ['strict, without stable_keys', 'of_lenient', [await create(lenient, false), await create(strict, false)]],
+      ['strict, with stable_keys', 'of_lenient', [await create(lenient, true), await create(strict, true)]],
+      ['stable_keys, both strict', 'of_plain', [await create(strict, false), await create(strict, true)]],
+    ] as const;
+    const rows: Row[] = [];
+    try {
+      for (const [name, ratio, pair] of cases) rows.push(...(await compare(options, engine, name, ratio, pair)));
+    } finally {
+      await strict.close();
+    }
+    return rows;
+  });
+}
+
 await runSubject(
   {
     subject: 'stable-keys',
-    about: 'Compares a queue with stable_keys with one without, and the latter with that of another checkout.',
-    options: { engine: 'native', only: 'plain,direct,outbox', checkout: '', messages: '30000', rounds: '15' },
-    parts: ['plain', 'direct', 'outbox'],
+    about: 'Compares queues with and without stable_keys, two checkouts, and a strict client with a lenient one.',
+    options: { engine: 'native', only: 'plain,direct,outbox,strict', checkout: '', messages: '30000', rounds: '15' },
+    parts: ['plain', 'direct', 'outbox', 'strict'],
   },
-  (options) => measureParts(options, { plain: measurePlain, direct: measureDirect, outbox: measureOutbox }),
+  (options) =>
+    measureParts(options, { plain: measurePlain, direct: measureDirect, outbox: measureOutbox, strict: measureStrict }),
 );
