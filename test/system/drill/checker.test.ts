@@ -2,9 +2,9 @@ import test from 'ava';
 import { check, type Effect, type Entry, type Expectation } from './checker.js';
 
 const BOOKED: Effect[] = ['charge', 'booking', 'accounting'];
-const SHIPPED: Effect[] = ['packing', 'label', 'shipment', 'receipt', 'points', 'invoice'];
+const SHIPPED: Effect[] = ['packing', 'label', 'shipment', 'receipt', 'points', 'statement', 'invoice'];
 const PARCEL = [...BOOKED, ...SHIPPED];
-const CREDIT: Effect[] = ['charge', 'receipt', 'points', 'invoice'];
+const CREDIT: Effect[] = ['charge', 'receipt', 'points', 'statement', 'invoice'];
 
 const orderOf = (fields: Partial<Expectation>): Expectation => ({
   id: 'a',
@@ -60,7 +60,10 @@ test('an undecided order may stop anywhere, but may repeat nothing', (t) => {
 });
 
 test('a refused invoice needs a ticket instead, and no other invoice gets one', (t) => {
-  t.deepEqual(judge({ product: 'credit', has_bad_tax_id: true }, ['charge', 'receipt', 'points', 'ticket']), []);
+  t.deepEqual(
+    judge({ product: 'credit', has_bad_tax_id: true }, ['charge', 'receipt', 'points', 'statement', 'ticket']),
+    [],
+  );
   t.deepEqual(judge({ product: 'credit', has_bad_tax_id: true }, CREDIT), ['missing: ticket', 'unexpected: invoice']);
   t.deepEqual(judge({ product: 'credit' }, [...CREDIT, 'ticket']), ['unexpected: ticket']);
 });

@@ -1,6 +1,6 @@
 /** Compares what the providers and the shop's database have done with what the customers were told. */
 
-/** Something that the shop has done for an order. The shop's database has `booking` and `points`, and providers the others. */
+/** Something that the shop has done for an order. Its database has `booking`, `points` and `statement`, and providers the others. */
 export type Effect =
   | 'charge'
   | 'booking'
@@ -11,6 +11,7 @@ export type Effect =
   | 'shipment'
   | 'receipt'
   | 'points'
+  | 'statement'
   | 'invoice'
   | 'ticket'
   | 'payout';
@@ -85,7 +86,7 @@ function checkOrder(order: Expectation, done: readonly Effect[]): Violation[] {
 function effectsDue({ product, told, has_bad_tax_id }: Expectation): Effect[] {
   if (told === 'cancelled') return [];
   if (told === 'expired') return [...BEFORE_APPROVAL, 'expiry'];
-  const follow_ups: Effect[] = ['receipt', 'points', has_bad_tax_id ? 'ticket' : 'invoice'];
+  const follow_ups: Effect[] = ['receipt', 'points', 'statement', has_bad_tax_id ? 'ticket' : 'invoice'];
   return product === 'credit' ? ['charge', ...follow_ups] : [...BEFORE_APPROVAL, ...AFTER_APPROVAL, ...follow_ups];
 }
 

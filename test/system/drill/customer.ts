@@ -47,9 +47,13 @@ export class Customer {
     return order;
   }
 
+  get next_order_id(): string {
+    return `${this.name}/${this.orders.length + 1}`;
+  }
+
   /** Commits an order, which the shop thereby confirms. */
   async place({ approval_ms, trouble, ...options }: OrderOptions = {}): Promise<void> {
-    const id = `${this.name}/${this.orders.length + 1}`;
+    const id = this.next_order_id;
     const products: Product[] = approval_ms === undefined ? ['parcel', 'credit'] : ['parcel'];
     const { product = this.random.pick(products), queue = `${product}s` } = options;
     const body: Order = approval_ms === undefined ? { id } : { id, expires_at_ms: Date.now() + approval_ms };

@@ -6,7 +6,7 @@ import { text } from 'node:stream/consumers';
 import type { Effect, Entry } from './checker.js';
 
 /** The path of a request. `stock` only says whether an order may begin, so it is in no ledger. */
-export type Provider = Exclude<Effect, 'booking' | 'points'> | 'stock';
+export type Provider = Exclude<Effect, 'booking' | 'points' | 'statement'> | 'stock';
 
 /** How a provider misbehaves for one order. */
 export type Trouble = keyof typeof TROUBLES;

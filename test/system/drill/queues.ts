@@ -10,9 +10,8 @@ export interface ShopQueue {
   readonly settings?: CreateQueueOptions;
 }
 
-/** Only a provider's failure makes a dead letter, and the messages of a killed worker return soon. */
+/** No message runs out of attempts, and those of a killed worker return soon. The strict client adds `stableKeys`. */
 export const COMMON_SETTINGS: CreateQueueOptions = {
-  stableKeys: true,
   leaseMs: 3_000,
   maxAttempts: 0,
   backoffMinMs: 20,

@@ -31,7 +31,7 @@ export class Shop {
     this.site = site;
     this.cluster = cluster;
     this.providers = providers;
-    this.client = createClient(cluster.urls, { logger: QUIET });
+    this.client = createClient(cluster.urls, { logger: QUIET, strict: true });
   }
 
   /** Starts a cluster without queues, beside an empty database. */
@@ -60,6 +60,11 @@ export class Shop {
       await services[language].ask({ do: 'work', queue: name, role });
     }
     if (language === 'node') await this.startRelay();
+  }
+
+  /** Deploys a release to all running programs. With `bug`, a claim's work commits after it writes that entry, and then fails. */
+  async deploy(bug?: Entry): Promise<void> {
+    await Promise.all(LANGUAGES.map((language) => this.site.services[language].ask({ do: 'deploy', bug })));
   }
 
   /** Creates a further queue for credit, unless it exists, and starts a worker on it. */

@@ -4,6 +4,7 @@ import { buildGo, HAS_GO } from '../../../harness/go.js';
 import { POSTGRES, PostgresServer } from '../../../harness/postgres.js';
 import { HAS_PYTHON } from '../../../harness/python.js';
 import { outbox } from '../../../src/ts/postgres.js';
+import { RESET_TABLES, SERVER_SETTINGS } from './database.js';
 import { GO_SERVICE, type Language, Service } from './services/service.js';
 
 /** The programs that the drill needs and this machine lacks. */
@@ -32,15 +33,13 @@ export class Site {
 
   static async start(): Promise<Site> {
     await buildGo(GO_SERVICE);
-    return new Site(await PostgresServer.start({ fsync: 'off' }));
+    return new Site(await PostgresServer.start(SERVER_SETTINGS));
   }
 
-  /** Replaces the outbox, the inbox and the shop's own table with empty ones, and clears the logs. */
+  /** Replaces the outbox, the inbox and the shop's own tables with empty ones, and clears the logs. */
   async reset(): Promise<void> {
     for (const { log } of Object.values(this.services)) log.length = 0;
-    await this.pool.query(`drop schema if exists phxqueue cascade;
-      drop table if exists effects;
-      create table effects (effect text, subject text)`);
+    await this.pool.query(`drop schema if exists phxqueue cascade; ${RESET_TABLES}`);
     await outbox.install(this.pool);
   }
 

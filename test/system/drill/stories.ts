@@ -3,6 +3,7 @@
  * a restore may take a stage back, so tell the customer only what holds through all of that.
  */
 import { setTimeout as delay } from 'node:timers/promises';
+import { orderDuringFaultyDeployment, orderWithTroubledCommit, repairClaims } from './claims.js';
 import type { Customer } from './customer.js';
 import { ANY_TIME, type Phase, RUNNING } from './phases.js';
 import { LANGUAGES } from './services/service.js';
@@ -160,6 +161,24 @@ export const STORIES: Readonly<Record<string, readonly Stage[]>> = {
       await customer.untilRelayed();
     }),
     stage('can get the receipt', ['held'], (customer) => customer.repair('receipt')),
+  ],
+
+  unlucky: [
+    stage("orders, and a claim's commit fails", RUNNING, (customer) => orderWithTroubledCommit(customer, 'fails')),
+  ],
+  'cut-off': [
+    stage("orders, and the connection breaks before a claim's commit is stored", RUNNING, (customer) =>
+      orderWithTroubledCommit(customer, 'disconnects before it is stored'),
+    ),
+  ],
+  unanswered: [
+    stage("orders, and the connection breaks after a claim's commit is stored", RUNNING, (customer) =>
+      orderWithTroubledCommit(customer, 'disconnects after it is stored'),
+    ),
+  ],
+  'half-booked': [
+    stage("orders, and a faulty release commits half of a claim's work", BEFORE_LOSS, orderDuringFaultyDeployment),
+    stage('has the operator repair the claim', RUNNING, ({ shop }) => repairClaims(shop)),
   ],
 
   gift: [

@@ -2,6 +2,7 @@
  * What the drill asks of the shop's programs. Each reads one command as a line of JSON, and answers with a line of JSON:
  * an object with `error` if the command has failed, and with `outbox_id` after a send.
  */
+import type { Entry } from '../checker.js';
 
 /** The body of every message. */
 export interface Order {
@@ -22,16 +23,20 @@ export interface Target {
  * - `sell`: charges, books, waits for an approval, has the parcel packed and shipped, and sends the follow-ups.
  * - `pack`: packs, and waits for a label.
  * - `credit`: charges, and sends the follow-ups.
- * - `receipt`: mails a receipt, and adds points in the database through the inbox.
+ * - `receipt`: mails a receipt, and writes points and a statement to the database in one claim.
  * - `payout`: pays for the time of a schedule's run.
  * - Any other role calls the provider of its name.
  */
 export type Role = 'sell' | 'pack' | 'credit' | 'receipt' | 'payout' | 'accounting' | 'label' | 'invoice' | 'ticket';
 
-/** Go lacks `approve`, and only Node.js has the relay. A send uses its dedup id as its key too, and the mode `pending`. */
+/**
+ * Go lacks `approve`, and only Node.js has the relay. A send uses its dedup id as its key too, and the mode `pending`.
+ * After a `deploy` with `bug`, the work of a claim runs COMMIT once it has written that entry, and then fails.
+ */
 export type Command =
   | { readonly do: 'open'; readonly urls: readonly string[]; readonly database: string; readonly providers: string }
   | { readonly do: 'work'; readonly queue: string; readonly role: Role }
+  | { readonly do: 'deploy'; readonly bug: Entry | undefined }
   | { readonly do: 'send'; readonly queue: string; readonly dedup_id: string; readonly order: Order }
   | ({ readonly do: 'cancel' | 'approve' } & Target)
   | { readonly do: 'start_relay' | 'stop_relay' | 'close' };

@@ -4,6 +4,7 @@ import { request } from 'node:http';
 import type pg from 'pg';
 import { type Client, type Message, NonRetryableError } from '../../../../src/ts/client.js';
 import { inbox, outbox } from '../../../../src/ts/postgres.js';
+import type { Effect, Entry } from '../checker.js';
 import type { Provider } from '../providers.js';
 import type { Order, Role } from './commands.js';
 
@@ -12,6 +13,8 @@ export interface Connections {
   readonly client: Client;
   readonly pool: pg.Pool;
   readonly providers: string;
+  /** Set while a faulty release is deployed. */
+  bug?: Entry | undefined;
 }
 
 const BUSY_MS = 250;
@@ -54,10 +57,15 @@ class Job {
 
   async sell(): Promise<void> {
     const { body: order, step } = this.#message;
-    const { client } = this.#connections;
+    const { client, pool } = this.#connections;
     if (!(await this.call('stock', ''))) return;
     await this.#callInStep('charge');
-    await step.run('book', () => this.#record('booking', (tx) => outbox.send(tx, 'accounts', order)));
+    await step.run('book', () =>
+      inbox.claim(pool, this.#message, async (tx) => {
+        await this.#write(tx, 'booking');
+        await outbox.send(tx, client.queue('accounts'), order);
+      }),
+    );
     if (order.expires_at_ms !== undefined) {
       const timeoutMs = Math.max(1, order.expires_at_ms - Date.now());
       if (!(await step.waitFor('approved', { timeoutMs }))) return this.#callInStep('expiry');
@@ -78,7 +86,11 @@ class Job {
   }
 
   async receipt(): Promise<void> {
-    if (await this.call('receipt', this.#message.idempotencyKey)) await this.#record('points');
+    if (!(await this.call('receipt', this.#message.idempotencyKey))) return;
+    await inbox.claim(this.#connections.pool, this.#message, async (tx) => {
+      await this.#write(tx, 'points');
+      await this.#write(tx, 'statement');
+    });
   }
 
   /** Resolves to false if the provider is busy, and the message is postponed. */
@@ -96,13 +108,14 @@ class Job {
     await this.#message.step.run(provider, ({ idempotencyKey }) => this.call(provider, idempotencyKey));
   }
 
-  #record(effect: string, more?: (tx: pg.PoolClient) => Promise<unknown>): Promise<boolean> {
-    return inTransaction(this.#connections.pool, (tx) =>
-      inbox.claim(tx, this.#message, async () => {
-        await tx.query('insert into effects (effect, subject) values ($1, $2)', [effect, this.#message.body.id]);
-        await more?.(tx);
-      }),
-    );
+  async #write(tx: pg.PoolClient, effect: Effect): Promise<void> {
+    const { bug } = this.#connections;
+    const subject = this.#message.body.id;
+    await tx.query('insert into effects (effect, subject) values ($1, $2)', [effect, subject]);
+    if (bug?.effect === effect && bug.subject === subject) {
+      await tx.query('commit');
+      throw new Error('the faulty release has failed after its commit');
+    }
   }
 
   #followUp(): void {

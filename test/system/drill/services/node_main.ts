@@ -13,7 +13,7 @@ let relay: Relay | undefined;
 async function run(command: Command): Promise<Answer> {
   if (command.do === 'open') {
     const pool = new pg.Pool({ connectionString: command.database, max: 4 }).on('error', console.error);
-    connections = { client: createClient(command.urls), pool, providers: command.providers };
+    connections = { client: createClient(command.urls, { strict: true }), pool, providers: command.providers };
     return {};
   }
   assert(connections !== undefined, 'the first command is open');
@@ -25,16 +25,23 @@ async function run(command: Command): Promise<Answer> {
         .queue<Order>(command.queue)
         .work(handlerOf(command.role, connections), { concurrency: 4, leaseThread: false });
       break;
+    case 'deploy':
+      connections.bug = command.bug;
+      break;
     case 'send': {
       const options = { dedupId: command.dedup_id, key: command.dedup_id, dedupMode: 'pending' } as const;
-      const { outboxId } = await inTransaction(pool, (tx) => outbox.send(tx, command.queue, command.order, options));
+      const { outboxId } = await inTransaction(pool, (tx) =>
+        outbox.send(tx, client.queue(command.queue), command.order, options),
+      );
       return { outbox_id: outboxId };
     }
     case 'cancel':
-      await inTransaction(pool, (tx) => outbox.abort(tx, command.queue, selectorOf(command)));
+      await inTransaction(pool, (tx) => outbox.abort(tx, client.queue(command.queue), selectorOf(command)));
       break;
     case 'approve':
-      await inTransaction(pool, (tx) => outbox.signal(tx, command.queue, selectorOf(command), 'approved', true));
+      await inTransaction(pool, (tx) =>
+        outbox.signal(tx, client.queue(command.queue), selectorOf(command), 'approved', true),
+      );
       break;
     case 'start_relay':
       relay ??= outbox.relay({ pool, client });

@@ -4,12 +4,12 @@ import http.client
 import json
 import os
 import sys
-import threading
 import time
 from collections.abc import Callable
 from typing import Any
 
 import psycopg
+from psycopg_pool import ConnectionPool
 
 import phxqueue
 from phxqueue import postgres
@@ -21,31 +21,36 @@ class Shop:
     """The connections of one drill, and the commands that use them."""
 
     def __init__(self, urls: list[str], database: str, providers: str) -> None:
-        self.client = phxqueue.connect(urls)
+        self.client = phxqueue.connect(urls, strict=True)
         self.providers = providers.removeprefix("http://")
-        self.connection = psycopg.connect(database, autocommit=True)
-        self.connection_lock = threading.Lock()
+        self.pool = ConnectionPool(database, min_size=1, max_size=4, open=True)
+        self.bug: dict[str, str] | None = None
 
     def in_transaction(self, work: Callable[[psycopg.Connection], Any]) -> Any:
-        with self.connection_lock, self.connection.transaction():
-            return work(self.connection)
+        with self.pool.connection() as tx, tx.transaction():
+            return work(tx)
 
     def work(self, queue: str, role: str) -> None:
         self.client.queue(queue).work(lambda message: Job(self, message).run(role), concurrency=4)
 
+    def deploy(self, bug: dict[str, str] | None = None) -> None:
+        self.bug = bug
+
     def send(self, queue: str, dedup_id: str, order: object) -> dict[str, str]:
         options = {"dedup_id": dedup_id, "key": dedup_id, "dedup_mode": "pending"}
-        return {"outbox_id": self.in_transaction(lambda tx: postgres.send(tx, queue, order, **options))}
+        outbox_id = self.in_transaction(lambda tx: postgres.send(tx, self.client.queue(queue), order, **options))
+        return {"outbox_id": outbox_id}
 
     def cancel(self, queue: str, **target: str) -> None:
         self.in_transaction(lambda tx: postgres.abort(tx, queue, **selector_of(**target)))
 
     def approve(self, queue: str, **target: str) -> None:
-        self.in_transaction(lambda tx: postgres.signal(tx, queue, name="approved", value=True, **selector_of(**target)))
+        options = {"name": "approved", "value": True, **selector_of(**target)}
+        self.in_transaction(lambda tx: postgres.signal(tx, self.client.queue(queue), **options))
 
     def close(self) -> None:
         self.client.close(timeout_ms=1_000)
-        self.connection.close()
+        self.pool.close()
 
 
 def selector_of(dedup_id: str, outbox_id: str | None = None) -> dict[str, str]:
@@ -72,7 +77,7 @@ class Job:
         if not self.call("stock", ""):
             return
         self.call_in_step("charge")
-        step.run("book", lambda: self.record("booking", lambda tx: postgres.send(tx, "accounts", self.order)))
+        step.run("book", lambda: postgres.claim(self.shop.pool, self.message, work=self.book))
         if "expires_at_ms" in self.order:
             timeout_ms = max(1, self.order["expires_at_ms"] - int(time.time() * 1000))
             if not step.wait_for("approved", timeout_ms=timeout_ms):
@@ -81,6 +86,10 @@ class Job:
         step.invoke("pack", "packing", self.order, on_dead_child="wait")
         step.spawn("ship", "shipments", [{"body": self.order}])
         self.follow_up()
+
+    def book(self, tx: psycopg.Connection) -> None:
+        self.write(tx, "booking")
+        postgres.send(tx, self.shop.client.queue("accounts"), self.order)
 
     def pack(self) -> None:
         self.call_in_step("packing")
@@ -92,7 +101,11 @@ class Job:
 
     def receipt(self) -> None:
         if self.call("receipt", self.message.idempotency_key):
-            self.record("points")
+            postgres.claim(self.shop.pool, self.message, work=self.add_points)
+
+    def add_points(self, tx: psycopg.Connection) -> None:
+        self.write(tx, "points")
+        self.write(tx, "statement")
 
     def call(self, provider: str, key: str, subject: str | None = None) -> bool:
         """Returns False if the provider is busy, and the message is postponed."""
@@ -112,12 +125,11 @@ class Job:
     def call_in_step(self, provider: str) -> None:
         self.message.step.run(provider, lambda context: self.call(provider, context.idempotency_key))
 
-    def record(self, effect: str, more: Callable[[psycopg.Connection], object] = lambda _: None) -> bool:
-        def write(tx: psycopg.Connection) -> None:
-            tx.execute("insert into effects (effect, subject) values (%s, %s)", [effect, self.order["id"]])
-            more(tx)
-
-        return self.shop.in_transaction(lambda tx: postgres.claim(tx, self.message, work=lambda: write(tx)))
+    def write(self, tx: psycopg.Connection, effect: str) -> None:
+        tx.execute("insert into effects (effect, subject) values (%s, %s)", [effect, self.order["id"]])
+        if self.shop.bug == {"effect": effect, "subject": self.order["id"]}:
+            tx.execute("commit")
+            raise RuntimeError("the faulty release has failed after its commit")
 
     def follow_up(self) -> None:
         for queue in ("receipts", "invoices"):

@@ -63,6 +63,18 @@ const MUTANTS: readonly DrillMutant[] = [
     violation: /^Order too-late.*\n {2}missing: .*receipt|^ {2}shipped although expired/m,
     seed: 7,
   },
+  {
+    name: 'a claim that commits halfway is not marked',
+    changes: [
+      {
+        file: 'postgres/schema/claim_functions.js',
+        from: "if strpos(current_setting('phxqueue.finished', true), marker) > 0 then",
+        to: 'if true then',
+      },
+    ],
+    violation: /^Order half-booked.*\n {2}missing: (?:accounting|statement)$/m,
+    seed: 1,
+  },
 ];
 
 for (const mutant of MUTANTS) {

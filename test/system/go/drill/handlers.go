@@ -19,6 +19,9 @@ type order struct {
 	ID string `json:"id"`
 }
 
+// entry is a row of the shop's table.
+type entry struct{ Effect, Subject string }
+
 type message = phxqueue.Message[order]
 
 // handlerOf returns a handler like those of test/system/drill/services/node_handlers.ts.
@@ -51,12 +54,24 @@ func (s *shop) receipt(ctx context.Context, m *message) error {
 	if err := s.call(ctx, "receipt", m.IdempotencyKey, m.Body.ID); err != nil {
 		return err
 	}
-	return pgx.BeginFunc(ctx, s.pool, func(tx pgx.Tx) error {
-		return m.Claim(ctx, phxqueue.Pgx(tx), func() error {
-			_, err := tx.Exec(ctx, "insert into effects (effect, subject) values ('points', $1)", m.Body.ID)
+	_, err := phxqueue.ClaimPgx(ctx, s.pool, m, func(tx pgx.Tx) error {
+		if err := s.write(ctx, tx, entry{"points", m.Body.ID}); err != nil {
 			return err
-		})
+		}
+		return s.write(ctx, tx, entry{"statement", m.Body.ID})
 	})
+	return err
+}
+
+func (s *shop) write(ctx context.Context, tx pgx.Tx, e entry) error {
+	if _, err := tx.Exec(ctx, "insert into effects (effect, subject) values ($1, $2)", e.Effect, e.Subject); err != nil {
+		return err
+	}
+	if s.bug.Load() == e {
+		_, err := tx.Exec(ctx, "commit")
+		return errors.Join(err, errors.New("the faulty release has failed after its commit"))
+	}
+	return nil
 }
 
 func (s *shop) call(ctx context.Context, provider, key, subject string) error {

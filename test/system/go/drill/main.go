@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -20,6 +21,7 @@ type command struct {
 	Do, Database, Providers, Queue, Role string
 	URLs                                 []string
 	Order                                json.RawMessage
+	Bug                                  entry
 	DedupID                              string `json:"dedup_id"`
 	OutboxID                             string `json:"outbox_id"`
 }
@@ -34,6 +36,7 @@ type shop struct {
 	client    *phxqueue.Client
 	pool      *pgxpool.Pool
 	providers string
+	bug       atomic.Value // The entry after which a faulty release commits.
 }
 
 func main() {
@@ -57,11 +60,14 @@ func (s *shop) run(ctx context.Context, c command, a *answer) (err error) {
 	switch c.Do {
 	case "open":
 		s.providers = c.Providers
-		if s.client, err = phxqueue.Connect(ctx, phxqueue.Config{URLs: c.URLs}); err == nil {
+		s.bug.Store(entry{})
+		if s.client, err = phxqueue.Connect(ctx, phxqueue.Config{URLs: c.URLs, Strict: true}); err == nil {
 			s.pool, err = pgxpool.New(ctx, c.Database)
 		}
 	case "work":
 		_, err = s.client.Queue(c.Queue).StartWorker(ctx, phxqueue.WorkOptions{Concurrency: 4}, s.handlerOf(c.Role))
+	case "deploy":
+		s.bug.Store(c.Bug)
 	case "send":
 		err = pgx.BeginFunc(ctx, s.pool, func(tx pgx.Tx) (err error) {
 			a.OutboxID, err = s.client.Queue(c.Queue).SendTx(ctx, phxqueue.Pgx(tx), c.Order,
