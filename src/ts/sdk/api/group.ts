@@ -3,7 +3,7 @@ import { asChoice } from '../../common/options/option_values.js';
 import { readField } from '../../common/queue_api/message_check.js';
 import { OVERRIDABLE_SETTINGS } from '../../common/queue_api/queue_settings.js';
 import { describeValue } from '../../common/text/describe.js';
-import { argumentError, PhxQueueError } from '../base/errors.js';
+import { argumentError, mayLackField, PhxQueueError } from '../base/errors.js';
 import { OptionReader, optionsObject, withoutIndex } from '../base/options.js';
 import { formatInstant, pathOf, toCamelCase, toCamelName, toSnakeCase } from '../formats/wire.js';
 import type { Session } from '../session/session.js';
@@ -66,14 +66,10 @@ export class Group {
   async create(settings: NewGroupSettings = {}): Promise<GroupInfo> {
     const { start, if_exists, ...rest } = settingsRequest(optionsObject('create', settings, true), 'group');
     const mode = asChoice(if_exists, ['replace', 'update']);
-    const must_keep = mode === undefined && this.#session.is_strict && (await this.#checkOverrides(rest));
+    const fields = { ...rest, start: asChoice(start, ['earliest', 'latest']) };
+    const kept = mode === undefined && this.#session.is_strict ? await this.#createStrictly(fields) : undefined;
     // A server before release 0.5.0 replaces, and does not know the field.
-    const body = {
-      ...rest,
-      start: asChoice(start, ['earliest', 'latest']),
-      if_exists: must_keep ? 'update' : mode === 'replace' ? undefined : mode,
-    };
-    const info = toCamelCase<GroupInfo>(await this.#session.request('PUT', this.#path, { body }));
+    const info = kept ?? (await this.#put({ ...fields, if_exists: mode === 'replace' ? undefined : mode }));
     if (info.removedOverrides !== undefined && mode === undefined) {
       const fields = { queue: this.#queue, group: this.name, removed: info.removedOverrides.join(', ') };
       this.#session.logger.warn(fields, "group.create has removed overrides: use group.update, or ifExists: 'update'");
@@ -81,18 +77,33 @@ export class Group {
     return info;
   }
 
-  /**
-   * Throws if the group overrides a setting that `given` lacks, and returns whether the group exists. An override that
-   * equals the queue's setting does not show, so the caller must keep those.
-   */
-  async #checkOverrides(given: Json): Promise<boolean> {
+  async #put(body: Json): Promise<GroupInfo> {
+    return toCamelCase<GroupInfo>(await this.#session.request('PUT', this.#path, { body }));
+  }
+
+  /** Creates or changes the group without removing an override. Resolves to undefined if the cluster is too old for that. */
+  async #createStrictly(fields: Json): Promise<GroupInfo | undefined> {
+    await this.#checkOverrides(fields);
+    try {
+      // This also keeps an override that equals the queue's setting, or that another process has just added.
+      return await this.#put({ ...fields, if_exists: 'update' });
+    } catch (error) {
+      // The request without the field fails again if the cause is another one.
+      if (error instanceof PhxQueueError && (error.code === 'upgrade_required' || mayLackField(error)))
+        return undefined;
+      throw error;
+    }
+  }
+
+  /** Throws if the group overrides a setting that `given` lacks. */
+  async #checkOverrides(given: Json): Promise<void> {
     const queue = await this.#session.request<Json & { groups: Json[] }>('GET', pathOf(this.#queue));
     const group = queue.groups.find(({ name }) => name === this.name);
-    if (group === undefined) return false;
+    if (group === undefined) return;
     const removed = OVERRIDABLE_SETTINGS.map(({ name }) => name).filter(
       (name) => name !== 'strict_order' && given[name] === undefined && group[name] !== queue[name],
     );
-    if (removed.length === 0) return true;
+    if (removed.length === 0) return;
     const problem = `group.create would remove the overrides ${removed.map(toCamelName).join(', ')} of group "${this.name}"`;
     throw argumentError(`${problem}: pass ifExists: 'update' to keep them, or ifExists: 'replace' to remove them`);
   }

@@ -1,13 +1,6 @@
 /** The calls that a strict client refuses, and that a lenient client in the same process carries out. */
 import test from 'ava';
-import {
-  type Client,
-  createClient,
-  type Message,
-  PhxQueueError,
-  type Queue,
-  textCodec,
-} from '../../../../src/ts/index.js';
+import { Client, createClient, type Message, PhxQueueError, type Queue, textCodec } from '../../../../src/ts/index.js';
 import { outbox } from '../../../../src/ts/postgres/outbox.js';
 import { hasWarned } from '../../../../src/ts/sdk/base/errors.js';
 import { untilIdle } from '../../../../src/ts/testing.js';
@@ -238,4 +231,15 @@ test('a lenient client warns of a setting that keep leaves different, and of a r
   await lenient.kind('k', { codec: textCodec }).send('9007199254740993');
   await lenient.receive();
   t.deepEqual(['kept dedup_window_ms', 'rounded integer in a body'].map(hasWarned), [true, true]);
+});
+
+test('a strict group.create keeps the overrides that another process adds after its check', async (t) => {
+  const { clients, lenient, strict } = await openPair(t, url);
+  const session = Client.sessionOf(clients.strict);
+  const request = session.request.bind(session);
+  session.request = async <Reply>(...args: Parameters<typeof request>): Promise<Reply> => {
+    if (args[0] === 'PUT') await lenient.group('audit').create({ maxAttempts: 9 });
+    return request<Reply>(...args);
+  };
+  t.like(await strict.group('audit').create({ leaseMs: 900_000 }), { maxAttempts: 9, leaseMs: 900_000 });
 });
