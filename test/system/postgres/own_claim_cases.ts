@@ -100,6 +100,22 @@ export function ownClaimCases(url: string): void {
     t.is(await countRows(pool, "phxqueue.inbox where ack ->> 'unfinished' = 'true'"), 3);
   });
 
+  postgresTest('a claim inside its own work is refused, because it would wait for itself', async (t) => {
+    const { pool, message } = await setUp(t, { lock_timeout: 5_000 });
+    const claim = inbox.claim(pool, message, () => inbox.claim(pool, message, ignore).catch(ignore));
+    await t.throwsAsync(claim, { code: 'invalid_argument', message: /inside its own work/ });
+    await t.throwsAsync(message.ack(), { code: 'invalid_argument' });
+    t.is(await countRows(pool, 'phxqueue.inbox'), 0);
+  });
+
+  postgresTest('a claim rolls back if its work hides the failure of a claim in another transaction', async (t) => {
+    const { pool, message } = await setUp(t);
+    const reserve = () => inbox.claim(pool, message, (tx) => tx.query('insert into seats values (1), (1)'), 'seat');
+    const claim = inbox.claim(pool, message, (tx) => tx.query(INSERT).then(() => reserve().catch(ignore)));
+    await t.throwsAsync(claim, { code: '23505' });
+    t.is(await countRows(pool, 'phxqueue.inbox'), 0);
+  });
+
   postgresTest('a half-finished claim ends a step with retries at once', async (t) => {
     const pool = await installedPool(t);
     const queue = await (await open(t, url)).createQueue<number>(newName(), SETTINGS);

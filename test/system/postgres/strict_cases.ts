@@ -53,6 +53,29 @@ export function strictCases(url: string): void {
     }
   });
 
+  postgresTest('a strict client refuses a second claim of the same name inside the first', async (t) => {
+    const { pool, message } = await setUp(t);
+    const claim = inbox.claim(pool, message, (tx) => book(tx).then(() => inbox.claim(tx, message, book).catch(ignore)));
+    await t.throwsAsync(claim, refusal(/second inbox\.claim without a name/));
+    await t.throwsAsync(message.ack(), refusal(/its own name/));
+    t.is(await countRows(pool, 'bookings'), 0);
+  });
+
+  postgresTest('a strict client refuses a second claim that overtakes the reply to the first commit', async (t) => {
+    const { pool, message } = await setUp(t);
+    let second: Promise<unknown> = Promise.resolve();
+    const slow = {
+      async transaction(run: (tx: Queryable) => Promise<unknown>): Promise<void> {
+        await pgLibrary(pool).transact((tx) => run(tx as Queryable));
+        second = inbox.claim(pool, message, book);
+        await second.catch(ignore);
+      },
+    };
+    t.true(await inbox.claim(slow, message, book));
+    await t.throwsAsync(second, refusal(/second inbox\.claim without a name/));
+    await t.throwsAsync(message.ack(), refusal(/its own name/));
+  });
+
   postgresTest('a strict client lets each attempt of a step repeat its claim', async (t) => {
     const { pool, queue, message: first } = await setUp(t);
     await first.release();

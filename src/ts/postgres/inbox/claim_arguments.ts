@@ -103,9 +103,7 @@ export function noteRefusal(message: unknown, error: unknown): unknown {
   if (!(message instanceof Message) || !Message.sessionOf(message).is_strict) return error;
   const { handler } = Message.leaseOf(message);
   handler.claims ??= new Claims();
-  const call = { key: 'refused', action: handler.execution?.actions.current };
-  handler.claims.noteFailure(call, error);
-  handler.claims.guardStep(call);
+  handler.claims.noteRefusal({ action: handler.execution?.actions.current }, error);
   return error;
 }
 

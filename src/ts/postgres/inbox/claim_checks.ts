@@ -47,14 +47,19 @@ function checkNotInterrupted({ lease, action }: PreparedClaim): void {
 }
 
 /**
- * Reports a claim that has found its row after a call with the same name has returned. The program has probably made two
+ * Reports a claim that has found the row of another call with the same name. The program has probably made two
  * pieces of work share one name, and the second is skipped.
  */
 export function checkRepeated(claim: PreparedClaim): void {
-  if (!claim.claims.hasReturned(claim)) return;
+  if (!claim.claims.isRepeated(claim)) return;
   const which = claim.name === '' ? 'without a name' : `named ${JSON.stringify(claim.name)}`;
   const problem =
     `a second inbox.claim ${which} for the same message skips its work: ` +
     "give each piece of work its own name, as in inbox.claim(db, message, work, 'credit')";
-  reportMistake(claim.client, 'second claim', problem);
+  try {
+    reportMistake(claim.client, 'second claim', problem);
+  } catch (refusal) {
+    claim.claims.noteRefusal(claim, refusal);
+    throw refusal;
+  }
 }

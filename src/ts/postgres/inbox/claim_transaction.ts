@@ -7,7 +7,7 @@
  * a running claim throws after its work, and a finished one prevents the ack of its message.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { PhxQueueError } from '../../sdk/base/errors.js';
+import { argumentError, PhxQueueError } from '../../sdk/base/errors.js';
 import type { Claims } from '../../sdk/leases/claims.js';
 import type { PreparedClaim } from './claim_arguments.js';
 import type { Recorded } from './claim_statements.js';
@@ -21,8 +21,8 @@ export type Position = 'first' | 'later' | 'concurrent';
 /** What a failed claim has rolled back: only its own savepoint, or the whole transaction. */
 export type RollbackScope = 'savepoint' | 'transaction';
 
-/** The markers of the claims whose work has called the running code. */
-const enclosing_markers = new AsyncLocalStorage<readonly string[]>();
+/** The claims whose work has called the running code. */
+const enclosing_claims = new AsyncLocalStorage<readonly ClaimInTransaction[]>();
 /** The list of each transaction, by its first marker. An adapter cannot be the key, because each call may have its own. */
 const LISTS = new Map<string, WeakRef<Set<ClaimInTransaction>>>();
 /** No event marks the end of a transaction, so this keeps its list alive for as long as one of its deliveries exists. */
@@ -48,9 +48,11 @@ export class ClaimInTransaction {
   #position: Position;
   readonly #claim: PreparedClaim;
   readonly #list: Set<ClaimInTransaction>;
-  readonly #enclosing_markers = enclosing_markers.getStore() ?? [];
+  readonly #enclosing = enclosing_claims.getStore() ?? [];
   /** The claims that this one's work has made in the same transaction, at any depth. */
   readonly #nested = new Set<ClaimInTransaction>();
+  /** The claims that this one's work has made in transactions of their own, at any depth. */
+  readonly #separate: PreparedClaim[] = [];
   /** Set once the rollback of another claim has undone this one. */
   #undone_error: PhxQueueError | undefined;
 
@@ -62,7 +64,7 @@ export class ClaimInTransaction {
     this.#list = listOf(first_marker);
     for (const other of this.#list) {
       if (!other.#is_running) continue;
-      if (this.#enclosing_markers.includes(other.#claim.marker)) {
+      if (this.#enclosing.includes(other)) {
         other.#nested.add(this);
       } else {
         this.#position = 'concurrent';
@@ -71,6 +73,17 @@ export class ClaimInTransaction {
     }
     this.#list.add(this);
     LISTS_OF_DELIVERY.set(claim.claims, [this.#list, ...(LISTS_OF_DELIVERY.get(claim.claims) ?? [])]);
+  }
+
+  /** Tells the enclosing claims of one that opens its own transaction. Throws if it would wait for the row of one of them. */
+  static noteSeparate(claim: PreparedClaim): void {
+    const enclosing = (enclosing_claims.getStore() ?? []).filter(
+      (each) => each.#is_running && each.#claim.claims === claim.claims,
+    );
+    for (const each of enclosing) each.#separate.push(claim);
+    if (enclosing.some((each) => each.#claim.key === claim.key)) {
+      throw argumentError('inbox.claim is called inside its own work: give each claim its own name');
+    }
   }
 
   /** The present position. Another claim can change it at any `await`. */
@@ -84,7 +97,7 @@ export class ClaimInTransaction {
 
   /** Calls the claim's work in such a way that the claims inside it are recognised as nested. */
   runWork(work: () => unknown): unknown {
-    return enclosing_markers.run([...this.#enclosing_markers, this.#claim.marker], work);
+    return enclosing_claims.run([...this.#enclosing, this], work);
   }
 
   /** Throws if another claim has undone this one, or if `checkNestedClaims` does. */
@@ -95,9 +108,10 @@ export class ClaimInTransaction {
 
   /** Throws if a nested claim of the same delivery has failed. The next delivery would skip it together with this claim's work. */
   checkNestedClaims(): void {
-    for (const nested of this.#nested) {
-      const failure = this.#claim.claims.failureOf(nested.#claim);
-      if (failure !== undefined && this.#hasSameDelivery(nested)) throw failure.error;
+    const nested = [...this.#nested].filter((each) => this.#hasSameDelivery(each)).map((each) => each.#claim);
+    for (const claim of [...nested, ...this.#separate]) {
+      const failure = this.#claim.claims.failureOf(claim);
+      if (failure !== undefined) throw failure.error;
     }
   }
 

@@ -31,6 +31,7 @@ export async function claimInOwnTransaction(
   claims.guardStep(claim);
   claims.running.add(claim);
   try {
+    ClaimInTransaction.noteSeparate(claim);
     const [commit] = await Promise.allSettled([transact((tx) => body.start(tx))]);
     // A library may settle while the body still runs, hide its error, or replace it with that of the rollback.
     const outcome = await body.outcome;

@@ -26,6 +26,13 @@ export class Claims {
     if (call.action?.timeout === undefined) this.#failures.set(call.key, { error, ...call });
   }
 
+  /** Like `noteFailure`, for a call that a strict client has refused. No other call makes up for its work. */
+  noteRefusal({ action }: Pick<ClaimCall, 'action'>, error: unknown): void {
+    const call = { key: 'refused', action };
+    this.noteFailure(call, error);
+    this.guardStep(call);
+  }
+
   /** Notes that a call returns, and forgets the failures of earlier calls with the same key. */
   noteSuccess(call: ClaimCall): void {
     this.#failures.delete(call.key);
@@ -37,9 +44,14 @@ export class Claims {
     this.#returned.set(key, action);
   }
 
-  /** Whether a call with the same key has returned in the same run of its step, or like this one outside any step. */
-  hasReturned({ key, action }: ClaimCall): boolean {
-    return this.#returned.has(key) && this.#returned.get(key) === action;
+  /**
+   * Whether another call with the same key has returned or is running, in the same run of its step or like this one outside
+   * any step. A running call counts because its row is visible to its own work, and to others before its commit returns.
+   */
+  isRepeated(call: ClaimCall): boolean {
+    const { key, action } = call;
+    if (this.#returned.has(key) && this.#returned.get(key) === action) return true;
+    return [...this.running].some((other) => other !== call && other.key === key && other.action === action);
   }
 
   /** Returns the failure of a call with the same key, unless a later one has succeeded. */
