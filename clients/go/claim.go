@@ -125,7 +125,7 @@ func (c *claim) record(ctx context.Context, tx Tx) (isNew bool, err error) {
 		return false, c.keep(&c.d.claims.partlyCommitted, newError(ErrPartlyCommitted, "%s is half-finished: %w", c, err))
 	case err != nil:
 		return false, fmt.Errorf("phxqueue: cannot claim message %s: %w", c.d.ID, err)
-	case !isNew && c.setRecorded(true):
+	case !isNew && (c.overlaps() || c.setRecorded(true)):
 		problem := c.String() + " has already been made in this attempt, so this call would skip its work: " +
 			"give each piece of work its own ClaimName"
 		return false, c.keep(&c.d.claims.refusal, c.d.mistakes().refuseOrWarn("second claim", problem))
@@ -168,7 +168,7 @@ func (c *claim) interruption() error {
 	if d.ended {
 		return newError(ErrRolledBack, "the message was given back during the work of a claim")
 	}
-	return d.followUpErr
+	return cmp.Or(d.followUpErr, d.claims.refusal)
 }
 
 // String names the claim in an error.

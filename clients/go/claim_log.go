@@ -1,13 +1,17 @@
 package phxqueue
 
-import "reflect"
+import (
+	"reflect"
+	"slices"
+)
 
 // errUnfinishedClaim is the outcome of a claim until its call returns.
 var errUnfinishedClaim error = newError(ErrRolledBack, "the work of a claim has not finished")
 
 // claimLog has what the claims of an attempt mean for its settlement. The mutex of the Delivery guards it.
 type claimLog struct {
-	open int
+	// open has the name of each call that has not ended.
+	open []string
 	// last has the outcome of each claim's last call, by its name.
 	last map[string]claimOutcome
 	// recorded has the names of the claims that have succeeded, or are committing.
@@ -30,7 +34,7 @@ func (l *claimLog) failure() error {
 			return outcome.err
 		}
 	}
-	if l.open > 0 {
+	if len(l.open) > 0 {
 		return errUnfinishedClaim
 	}
 	return l.refusal
@@ -44,7 +48,7 @@ func (d *Delivery) beginClaim(options []ClaimOption) *claim {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.claims.open++
+	d.claims.open = append(d.claims.open, c.name)
 	c.earlier = d.claims.last[c.name].err
 	return c
 }
@@ -53,7 +57,8 @@ func (c *claim) end(tx any, err error) {
 	c.d.mu.Lock()
 	defer c.d.mu.Unlock()
 	log := &c.d.claims
-	log.open--
+	at := slices.Index(log.open, c.name)
+	log.open = slices.Delete(log.open, at, at+1)
 	put(&log.last, c.name, claimOutcome{tx, err})
 	if err == nil || tx == nil || !reflect.ValueOf(tx).Comparable() {
 		return
@@ -64,6 +69,14 @@ func (c *claim) end(tx any, err error) {
 			log.last[name] = claimOutcome{tx, err}
 		}
 	}
+}
+
+// overlaps reports whether another call with the same name is running, such as the one whose work has made this call.
+func (c *claim) overlaps() bool {
+	c.d.mu.Lock()
+	defer c.d.mu.Unlock()
+	open := c.d.claims.open
+	return slices.Contains(open[slices.Index(open, c.name)+1:], c.name)
 }
 
 // setRecorded returns the previous value.

@@ -142,7 +142,7 @@ func (q *Queue) SendOnAck(handled Received, body any, options ...SendOption) err
 	switch {
 	case d.ended:
 		return d.endedError()
-	case d.claims.open > 0:
+	case len(d.claims.open) > 0:
 		d.followUpErr = invalid("a retry would skip a follow-up inside a claim: use SendTx, or call SendOnAck after the claim")
 	case out.err != nil:
 		d.followUpErr = out.err

@@ -238,6 +238,20 @@ func TestSecondClaimOfANameFailsTheAttemptOfAStrictWorker(t *testing.T) {
 	contains(t, <-log, "its own ClaimName")
 }
 
+func TestSecondClaimInsideTheFirstPreventsItsCommit(t *testing.T) {
+	ctx, strict, _, _ := sideBySide(t, phxqueue.MaxAttempts(1))
+	pool := &scriptedPool{scriptedTx: scriptedTx{answers: []bool{true, true}}}
+	w := work(t, strict, func(ctx context.Context, m *text) error {
+		return errorOf(phxqueue.ClaimPgx(ctx, pool, m, func(*scriptedPool) error {
+			m.Claim(ctx, phxqueue.Pgx(&scriptedTx{answers: []bool{false}}), func() error { return nil })
+			return nil
+		}))
+	})
+	is(t, strict.Result(ctx, must(strict.Send(ctx, "a")).ID, nil), phxqueue.ErrMessageFailed)
+	is(t, w.Stop(ctx), nil)
+	equal(t, pool.committed, false)
+}
+
 func TestStrictClientGivesStableKeysJustToANewQueue(t *testing.T) {
 	ctx, old := newQueue(t)
 	client := connect(t, phxqueue.Config{Strict: true})

@@ -20,6 +20,8 @@ class ClaimOutcome:
     find_open_claim: Callable[[], PhxQueueError | None] | None = None
     # Whether a call of the claim has returned without an error.
     has_returned: bool = False
+    # Whether one of those has skipped its work unreported. It may have overtaken the call whose row it has found.
+    has_skipped: bool = False
 
     def find_error(self) -> PhxQueueError | None:
         """Returns the reason why the handler or the step must not succeed."""

@@ -60,14 +60,16 @@ class Claim:
             raise error from cause
 
     def conclude(self, is_new: bool, *, is_nested: bool = False) -> bool:
-        """Returns the call's answer, unless the row that it has found stands for another call's work."""
-        if not is_new and (self._outcome.has_returned or is_nested):
+        """Returns the call's answer, unless two calls have shared a row, so that one has skipped its work."""
+        if self._outcome.has_skipped or (not is_new and (self._outcome.has_returned or is_nested)):
             problem = f"{self.statement.label} is called again, and skips its work"
             try:
                 refuse_or_warn(self._is_strict, f"{problem}: {GIVE_NAMES}", once=False)
             except PhxQueueError as error:
                 self._fail(error)
                 raise
+        else:
+            self._outcome.has_skipped = not is_new
         self._outcome.has_returned = True
         return is_new
 

@@ -10,7 +10,7 @@ from claim_handles import INSERT, entry_class
 from django.db import IntegrityError, connection, transaction
 from flows import DAY_MS, Flow, entries, fail
 from psycopg_pool import ConnectionPool
-from sqlalchemy import NullPool, create_engine, orm, text
+from sqlalchemy import NullPool, create_engine, event, orm, text
 from support import PATIENT, attempts_of, until
 
 import phxqueue
@@ -80,6 +80,16 @@ def test_a_lenient_client_warns_of_a_second_claim_of_a_name(engine, configure, c
         return [claim(engine, message, name, work=id) for name in (None, "other", None)]
 
     assert run_handler(handle, 1).result == [True, True, False]
+    assert caplog.text.count("give each claim its own name") == 1
+
+
+def test_a_second_claim_that_returns_before_the_first_is_reported(engine, configure, caplog):
+    def handle(message):
+        sessions = orm.sessionmaker(engine)
+        event.listen(sessions, "after_commit", lambda _: claim(engine, message, work=id))
+        return claim(sessions, message, work=id)
+
+    assert run_handler(handle, 1).result is True
     assert caplog.text.count("give each claim its own name") == 1
 
 
