@@ -55,7 +55,10 @@ func inspectStructure(v reflect.Value, s *shape) (problem string, descends bool)
 	case s.pointerMarshals:
 		return fmt.Sprintf(" is a %v inside a map or an interface, where JSON skips its marshaler: store a pointer", v.Type()), false
 	case s.hidden && len(s.fields) == 0 && !v.IsZero():
-		const remedy = "begin their names with capital letters, or give the type a MarshalJSON"
+		remedy := "begin their names with capital letters, or give the type a MarshalJSON"
+		if reflect.PointerTo(v.Type()).Implements(reflect.TypeFor[error]()) {
+			remedy = "send err.Error()"
+		}
 		return fmt.Sprintf(" is a %v, whose fields are unexported, so JSON stores {}: %s", v.Type(), remedy), false
 	}
 	for i := range s.fields {

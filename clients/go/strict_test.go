@@ -63,6 +63,7 @@ func TestStrictClientRefusesABodyThatWouldChangeAndAnotherWarnsOnce(t *testing.T
 		"body is a phxqueue_test.unexported": unexported{1},
 		"body.Children[1].Leaf is a":         tree{Children: []tree{{}, {Leaf: &unexported{1}}}},
 		"body.error is a errors.errorString": map[string]any{"error": errors.New("declined")},
+		"send err.Error()":                   struct{ Cause error }{errors.New("declined")},
 		"body.a.Amount is a big.Int inside":  map[string]payout{"a": {*big.NewInt(1)}},
 		"body[0] is a big.Int inside":        []any{*big.NewInt(1)},
 		"body is not UTF-8":                  "größe"[:3],

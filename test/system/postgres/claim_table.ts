@@ -124,7 +124,7 @@ export async function assertRetried(...args: Parameters<typeof handle>): Promise
 export async function assertHalfFinished(...[setup, handler]: Parameters<typeof handle>): Promise<void> {
   const notes: string[] = [];
   const outcome = handle(setup, (message) => handler(message, notes.push(message.body) === 1));
-  await assert.rejects(outcome, /the claim "debit" is half-finished.* ran COMMIT itself.*redrive/s);
+  await assert.rejects(outcome, /the claim "debit" is half-finished.*redrive.* ran COMMIT itself/s);
   const { rows } = await setup.pool.query('select from bookings where note = $1', [notes[0]]);
   assert.deepEqual({ deliveries: notes.length, bookings: rows.length }, { deliveries: 2, bookings: 1 });
 }

@@ -128,7 +128,9 @@ export function ownClaimCases(url: string): void {
     queue.work(async (message) => await message.step.run('book', () => action(message), { retry }), {
       onError: ignore,
     });
-    await t.throwsAsync(queue.result((await queue.send(1)).id), { message: /the claim is half-finished.*\/book/ });
+    const { id } = await queue.send(1);
+    const { message } = await t.throwsAsync(queue.result(id), { message: /the claim is half-finished.*\/book/ });
+    t.is(message.match(/undo its writes/g)?.length, 1);
     t.is(runs, 2);
   });
 

@@ -141,7 +141,8 @@ function explainPartlyCommitted(error: unknown, { lease, name }: ClaimRequest): 
     const [problem] = new RegExp(`${PARTLY_COMMITTED} ".*"`, 's').exec(String(fieldOf(each, 'message'))) ?? [];
     if (problem === undefined) continue;
     const claim = name === '' ? 'the claim' : `the claim ${JSON.stringify(name)}`;
-    const text = `${claim} is half-finished: ${problem}. Then redrive the message`;
+    // A reason leaves out the cause if this text ends with PostgreSQL's whole message.
+    const text = `${claim} is half-finished. Repair it, and then redrive the message: phxqueue.claim: ${problem}`;
     const failure = new PhxQueueError('partly_committed', text, { cause: error });
     // No retry can help, so the message becomes a dead letter even if its handler catches the error.
     lease.handler.fatal_error ??= failure;
