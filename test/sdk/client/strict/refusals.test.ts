@@ -241,5 +241,6 @@ test('a strict group.create keeps the overrides that another process adds after 
     if (args[0] === 'PUT') await lenient.group('audit').create({ maxAttempts: 9 });
     return request<Reply>(...args);
   };
-  t.like(await strict.group('audit').create({ leaseMs: 900_000 }), { maxAttempts: 9, leaseMs: 900_000 });
+  const { maxAttempts, leaseMs } = await strict.group('audit').create({ leaseMs: 900_000 });
+  t.deepEqual([maxAttempts, leaseMs], [9, 900_000]);
 });
