@@ -41,9 +41,9 @@ export async function transaction<Result>(work: (tx: pg.PoolClient) => Promise<R
   }
 }
 
-export const client = await connect(PHXQUEUE_URL, { apiKey: PHXQUEUE_API_KEY });
-// With stableKeys, the work that a restore sends again keeps its idempotency keys.
-const settings = { maxAttempts: 30, stableKeys: true, protected: true, ifExists: 'keep' } as const;
+export const client = await connect(PHXQUEUE_URL, { apiKey: PHXQUEUE_API_KEY, strict: true });
+// This file owns the settings that it names, and operators may tune the others.
+const settings = { maxAttempts: 30, protected: true, ifExists: 'update' } as const;
 // No customer has more than two orders with the workers, so a large customer cannot hold up the others.
 export const orders = await client.createQueue<Order>('orders', { schema: Order, tenantConcurrency: 2, ...settings });
 export const shipments = await client.createQueue<Order>('shipments', settings);

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { type Message, NonRetryableError } from 'phxqueue/client';
 import { inbox, outbox } from 'phxqueue/postgres';
-import { client, ledger, type Order, orders, pool, reports, shipments, transaction } from './shop.js';
+import { client, ledger, type Order, orders, pool, reports, shipments } from './shop.js';
 
 const CARD_LIMIT_CENTS = 100_000;
 // These stand for providers, which act once for each idempotency key.
@@ -12,15 +12,13 @@ const postToBank = (entry: string, key: string): void => console.log(`bank: ${en
 // The booking commits once, wherever this program crashes.
 async function charge(message: Message<Order>): Promise<number> {
   const order = message.body;
-  await transaction((tx) =>
-    inbox.claim(tx, message, async () => {
-      const book = 'insert into bookings select $1, cents from products where name = $2 returning cents';
-      const [{ cents }] = (await tx.query(book, [order.id, order.product])).rows;
-      // Any error rolls the booking and the claim back. This one also skips the retries.
-      if (cents > CARD_LIMIT_CENTS) throw new NonRetryableError('the card was declined');
-      await outbox.send(tx, ledger, { cents }, { key: order.customer });
-    }),
-  );
+  await inbox.claim(pool, message, async (tx) => {
+    const book = 'insert into bookings select $1, cents from products where name = $2 returning cents';
+    const [{ cents }] = (await tx.query(book, [order.id, order.product])).rows;
+    // Any error rolls the booking and the claim back. This one also skips the retries.
+    if (cents > CARD_LIMIT_CENTS) throw new NonRetryableError('the card was declined');
+    await outbox.send(tx, ledger, { cents }, { key: order.customer });
+  });
   return (await pool.query('select cents from bookings where order_id = $1', [order.id])).rows[0].cents;
 }
 

@@ -14,7 +14,7 @@ export interface Office {
 }
 
 export async function startApprovals(client: Client, office: Office): Promise<Queue<Expense>> {
-  const expenses = await client.createQueue<Expense>('expenses', { keepResults: true, stableKeys: true });
+  const expenses = await client.createQueue<Expense>('expenses', { keepResults: true });
   expenses.work(async ({ body: expense, step }) => {
     for (const subject of ['request', 'reminder', 'last-reminder']) {
       await step.run(subject, () => office.notify(subject, expense));

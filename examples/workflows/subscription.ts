@@ -12,7 +12,7 @@ export interface Plan {
 export type Bill = (plan: Plan, month: number, idempotencyKey: string) => Promise<void>;
 
 export async function startSubscriptions(client: Client, bill: Bill): Promise<Queue<Plan>> {
-  const plans = await client.createQueue<Plan>('plans', { stableKeys: true });
+  const plans = await client.createQueue<Plan>('plans');
   plans.work(async ({ body: plan, step }) => {
     const month: number = step.carried ?? 1;
     if (await step.waitForAny('month', ['cancel'], { timeoutMs: month === 1 ? 0 : MONTH_MS })) return;

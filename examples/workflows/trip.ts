@@ -12,7 +12,7 @@ export interface Agency {
 }
 
 export async function startTrips(client: Client, agency: Agency): Promise<Queue<Trip>> {
-  const trips = await client.createQueue<Trip>('trips', { stableKeys: true });
+  const trips = await client.createQueue<Trip>('trips');
   trips.work(
     async ({ body: trip, step }) => {
       const begun: string[] = [];

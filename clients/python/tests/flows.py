@@ -33,8 +33,14 @@ def flow_url():
 
 
 @pytest.fixture
-def flow(flow_url):
-    with phxqueue.connect(flow_url, **PATIENT) as client:
+def flow_is_strict():
+    """A test file overrides this to get a strict client in `flow`."""
+    return False
+
+
+@pytest.fixture
+def flow(flow_url, flow_is_strict):
+    with phxqueue.connect(flow_url, strict=flow_is_strict, **PATIENT) as client:
         flow = Flow(flow_url, client)
         yield flow
         flow.close(timeout_ms=0)

@@ -19,9 +19,12 @@ const DAY_MS = 86_400_000;
 const PATIENT = { timeoutMs: TEST_TIMEOUT_MS };
 const url = await nodeInProcess();
 
+/** The examples expect a strict client. */
+const STRICT = { strict: true };
+
 /** The tests are serial, because `untilIdle` looks at all queues. */
-async function connect(t: ExecutionContext) {
-  const client = await open(t, url);
+async function connect(t: ExecutionContext, options?: typeof STRICT) {
+  const client = await open(t, url, options);
   t.teardown(async () => {
     for (const { name } of await client.listQueues()) await client.queue(name).delete();
   });
@@ -235,7 +238,7 @@ test.serial('a forced abort skips the clean-up, and a clean-up that fails makes 
 });
 
 test.serial('the saga cancels what it has begun after a final failure and after an abort', async (t) => {
-  const { client, idle, skip } = await connect(t);
+  const { client, idle, skip } = await connect(t, STRICT);
   const calls: Record<string, string[]> = { paid: [], full: [], aborted: [] };
   const trips = await startTrips(client, {
     async book(part, { reference }) {
@@ -259,7 +262,7 @@ test.serial('the saga cancels what it has begun after a final failure and after 
 });
 
 test.serial('the saga cancels a first booking that its worker has not recorded', async (t) => {
-  const { client, idle } = await connect(t);
+  const { client, idle } = await connect(t, STRICT);
   const dying = await open(t, url);
   const cancelled: string[] = [];
   const cancel = async (part: string) => void cancelled.push(part);
@@ -278,7 +281,7 @@ test.serial('the saga cancels a first booking that its worker has not recorded',
 
 for (const moment of ['booking', 'cancellation', 'backoff']) {
   test.serial(`the saga finishes the cancellations of a failed trip that is aborted during a ${moment}`, async (t) => {
-    const { client, idle, skip } = await connect(t);
+    const { client, idle, skip } = await connect(t, STRICT);
     const cancelled: string[] = [];
     const abortIn = async (now: string) => now === moment && (await trips.abort({ dedupId: 'trip' }));
     let is_down = true;
@@ -309,7 +312,7 @@ for (const moment of ['booking', 'cancellation', 'backoff']) {
 test.serial(
   'the subscription bills each month under a key of its own, until a cancellation during a bill',
   async (t) => {
-    const { client, skip } = await connect(t);
+    const { client, skip } = await connect(t, STRICT);
     const [months, keys] = [[] as number[], new Set<string>()];
     const plans = await startSubscriptions(client, async ({ customer }, month, key) => {
       months.push(month);
@@ -324,7 +327,7 @@ test.serial(
 );
 
 test.serial('the approval reminds twice, pays after a late yes, and expires without one', async (t) => {
-  const { client, skip } = await connect(t);
+  const { client, skip } = await connect(t, STRICT);
   const calls: Record<string, string[]> = { ada: [], eve: [] };
   const expenses = await startApprovals(client, {
     notify: async (subject, { manager }) => void calls[manager]?.push(subject),
@@ -339,7 +342,7 @@ test.serial('the approval reminds twice, pays after a late yes, and expires with
 });
 
 test.serial('the conversation answers each question once and in order, with a bounded history', async (t) => {
-  const { client } = await connect(t);
+  const { client } = await connect(t, STRICT);
   const shown: string[] = [];
   const chats = await startChats(client, {
     answer: async (question, history) => `${question} after ${history.length}`,

@@ -18,9 +18,10 @@ const [blocking = '', kinds = '', awaiting = '', sqlalchemy = '', example_test =
 
 /** What the recipe for the outbox leaves out. */
 const MODELS = `
+import phxqueue
 import sqlalchemy
 from sqlalchemy import orm
-from sqlalchemy.orm import Session
+client = phxqueue.connect("http://127.0.0.1:7400", strict=True)
 engine = sqlalchemy.create_engine(sqlalchemy.make_url("DATABASE").set(drivername="postgresql+psycopg"))
 
 class Row(orm.DeclarativeBase):
@@ -39,9 +40,9 @@ Row.metadata.create_all(engine)
 
 const DELIVER_TWICE = `
 place_order("c-42")
-with phxqueue.connect("http://127.0.0.1:7400") as client:
+with client:
     for _ in range(2):
-        [message] = next(filter(None, (client.queue("orders").receive(wait_ms=10_000) for _ in range(12))))
+        [message] = next(filter(None, (orders.receive(wait_ms=10_000) for _ in range(12))))
         book(message)
         message.release()
 `;
@@ -73,7 +74,9 @@ outboxTest('the recipe for SQLAlchemy books an order once, with one receipt', as
   const pool = await installedPool(t, postgres.url());
   const [orders, receipts] = [await client.createQueue(newName()), await client.createQueue(newName())];
   startRelay(t, pool, client);
-  const recipe = (sqlalchemy + DELIVER_TWICE).replaceAll('orders', orders.name).replace('receipts', receipts.name);
+  const recipe = (sqlalchemy + DELIVER_TWICE)
+    .replace('"orders"', `"${orders.name}"`)
+    .replace('"receipts"', `"${receipts.name}"`);
   await start(t, MODELS.replace('DATABASE', postgres.url()) + recipe).succeeded();
   await untilRelayed(pool);
   t.deepEqual((await pool.query('select order_id from bookings')).rows, [{ order_id: 1 }]);

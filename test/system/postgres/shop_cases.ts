@@ -5,6 +5,7 @@ import { startShop } from '../../../harness/shop.js';
 import { newDatabase, postgresTest, serialPostgresTest } from '../../postgres/fixture.js';
 import { fakeServer } from '../../sdk/client/fake_server.js';
 import { open } from '../../sdk/client/fixture.js';
+import { like } from '../../support/like.js';
 import { PHXQUEUE, Run } from '../../support/processes.js';
 import { assertEventually, until } from '../../support/waiting.js';
 import { runScript } from '../guide/programs.js';
@@ -57,6 +58,7 @@ export function shopCases(url: string): void {
       await printed('bank: 350 cents for c-42');
       t.regex(lines.join('\n'), /^bank: 350 cents for c-42 \([\da-f]{32}\)$/m);
       t.is((await client.queue('orders').info()).sent, 2);
+      like(t, await client.queue('ledger').info(), { stableKeys: true, protected: true });
       await until('the schedule exists', async () => (await client.queue('reports').schedules()).length > 0);
       await client.queue('reports').runSchedule('nightly');
       await printed('e-mail to accounting: The shop has booked 350 cents');

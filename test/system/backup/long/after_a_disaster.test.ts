@@ -63,8 +63,9 @@ async function startShop(t: ExecutionContext): Promise<Shop> {
   t.teardown(() => node.close());
   await node.whenReady();
   const pool = await installedPool(t);
-  const client = await open(t, node.url);
-  const orders = await client.createQueue<Order>('orders');
+  const client = await open(t, node.url, { strict: true });
+  // The page begins with a queue that lacks the setting.
+  const orders = await client.createQueue<Order>('orders', { stableKeys: false });
 
   const calls = new Map<string, string[]>();
   const provide = (action: string) => (order: Order, key: string) => {

@@ -25,11 +25,13 @@ serialPostgresTest(`${ORDERS} orders are booked exactly once, whichever process 
   t.teardown(() => cluster.close());
   const [pool, client] = [openPool(t, postgres.url()), await open(t, cluster.urls, { failoverMs: 5_000 })];
   // The shop keeps these settings. With them, a dedupId hides no repetition, and a dead worker's messages return soon.
-  const settings = { dedupWindowMs: DEDUP_WINDOW_MS, leaseMs: 5_000, maxAttempts: 100, backoffMaxMs: 2_000 };
+  const settings = { dedupWindowMs: DEDUP_WINDOW_MS, leaseMs: 5_000, backoffMaxMs: 2_000 };
   const queues = [
     await client.createQueue('orders', { partitions: 3, tenantConcurrency: 2, ...settings }),
     await client.createQueue('shipments', settings),
   ];
+  // The shop sets the attempts of its queues, but not those of their groups.
+  for (const queue of queues) await queue.group().update({ maxAttempts: 100 });
   const [port = 0] = await freePorts(1);
   const { web, workers, relay } = startShop({
     postgres_url: postgres.url(),
