@@ -18,15 +18,24 @@ export const MARKER_BYTES = 9;
 const FIRST_MARKER = `left(concat(${MARKERS}), ${(MARKER_BYTES * 4) / 3})`;
 
 /**
- * Claims a message and adds the marker `$9`, if `$1` is `any` or the transaction's first marker, which is empty at first. The
- * new rows get the marker `$2`, unless that is empty. `case` makes PostgreSQL set it before the call.
- * It returns the outcome (`true`, `false` or `skipped`), `phxqueue.in_test`, the transaction's id and its first marker.
+ * Returns a statement that claims a message. After those of `skipping`, its parameters are the marker of the new rows, which
+ * may be empty, the arguments of `phxqueue.claim`, and the marker to add. `case` makes PostgreSQL set the first before the call.
+ * The statement returns the outcome (`true`, `false` or `skipped`), `phxqueue.in_test`, the transaction's id and its first marker.
  */
-const CLAIM: string = `select concat(case when $1::text not in ('any', ${FIRST_MARKER}) then 'skipped'
-  when set_config('phxqueue.marker', $2::text, true) is not null then concat(
-    phxqueue.claim($3::text, $4::text, $5::text, $6::text, $7::text::bigint, nullif($8::text, ''))::text,
-    left(set_config('phxqueue.claims', concat(${MARKERS}, $9::text), true), 0)) end,
-  ',', current_setting('phxqueue.in_test', true), ',', txid_current(), ',', ${FIRST_MARKER}) as result`;
+function claimStatement(skipping: string): string {
+  let parameters = 0;
+  const text = `select concat(case ${skipping}
+    when set_config('phxqueue.marker', ?::text, true) is not null then concat(
+      phxqueue.claim(?::text, ?::text, ?::text, ?::text, ?::text::bigint, nullif(?::text, ''))::text,
+      left(set_config('phxqueue.claims', concat(${MARKERS}, ?::text), true), 0)) end,
+    ',', current_setting('phxqueue.in_test', true), ',', txid_current(), ',', ${FIRST_MARKER}) as result`;
+  return text.replaceAll('?', () => `$${++parameters}`);
+}
+
+/** Most claims need no condition, and PostgreSQL plans this statement faster. */
+const CLAIM: string = claimStatement('');
+/** Skips the claim unless `$1` is the transaction's first marker, which is empty at first. */
+const CLAIM_IF_FIRST_MARKER: string = claimStatement(`when ?::text <> ${FIRST_MARKER} then 'skipped'`);
 
 /** Returns `true` if the transaction still has the marker `$1`. It fails if the transaction cannot commit. */
 const CHECK_MARKER: string = `select (${HAS_MARKER})::text as result`;
@@ -93,8 +102,12 @@ export interface Recorded {
 /** Inserts a claim's rows and adds its marker, provided that the transaction's first marker is the expected one. */
 export async function recordClaim(request: ClaimRequest, expected_marker: string): Promise<Recorded> {
   const { database, values, has_work, marker } = request;
-  const parameters = [expected_marker, has_work ? marker : '', ...values, marker];
-  const result = await database.query(CLAIM, parameters).catch((error) => explainPartlyCommitted(error, request));
+  const parameters = [has_work ? marker : '', ...values, marker];
+  const query =
+    expected_marker === ANY_MARKER
+      ? database.query(CLAIM, parameters)
+      : database.query(CLAIM_IF_FIRST_MARKER, [expected_marker, ...parameters]);
+  const result = await query.catch((error) => explainPartlyCommitted(error, request));
   const [claimed, in_test, xid = '', first_marker = ''] = typeof result === 'string' ? result.split(',') : [];
   return { outcome: outcomeOf(claimed), is_in_test: in_test === 'on', xid, first_marker };
 }
