@@ -106,6 +106,7 @@ const FEATURE_LEVELS = {
   new_keys: [8, 'new_keys'],
   source_controls: [8, 'an abort or a signal from the outbox'],
   lost_history: [8, 'marking the messages that a lost cluster may have run'],
+  open_undos: [8, 'force in a drop, a cancel or a purge'],
   restore_hold: [8, 'holding a restored cluster'],
   relay_reports: [8, "a relay's report"],
   protected_queues: [8, 'protected'],

@@ -20,6 +20,7 @@ const QUEUE_STATUS: Readonly<Record<QueueErrorReason, number>> = {
   queue_exists: 409,
   queue_in_use: 409,
   queue_protected: 409,
+  undos_pending: 409,
   group_pushes: 409,
   defined_in_files: 409,
   lease_lost: 409,

@@ -48,6 +48,7 @@ const NAMES: Readonly<Record<string, ErrorName>> = {
   group_not_found: 'UnsupportedOperation',
   queue_in_use: 'UnsupportedOperation',
   queue_protected: 'UnsupportedOperation',
+  undos_pending: 'UnsupportedOperation',
   group_pushes: 'UnsupportedOperation',
   defined_in_files: 'UnsupportedOperation',
   upgrade_required: 'UnsupportedOperation',

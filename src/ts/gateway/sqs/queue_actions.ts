@@ -1,7 +1,9 @@
 /** The actions that create, find, change and delete queues. */
+
 import type { QueueEntry, Tag } from '../../protocol/messages.js';
-import { hasReason } from '../../protocol/queues/errors.js';
+import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { DEFAULT_GROUP, isFifo } from '../../protocol/queues/settings.js';
+import { countingLeftOut } from '../api/left_out.js';
 import { requireRight } from '../api/operation.js';
 import { Type } from '../api/schema.js';
 import { type Action, action, queueAction, type SqsCall, type Structure } from './action.js';
@@ -139,11 +141,15 @@ const DeleteQueue = queueAction('admin', {}, async (call) => {
 });
 
 const PurgeQueue = queueAction('admin', {}, async (call) => {
-  await call.context.client.admin.purge(call.name, DEFAULT_GROUP, {
-    forget_dedup_ids: true,
-    ...(await call.exchange.beginChange()),
-  });
-  return {};
+  const options = { forget_dedup_ids: true, ...(await call.exchange.beginChange()) };
+  const { admin } = call.context.client;
+  const { left_out } = await countingLeftOut((onLeftOut) =>
+    admin.purge(call.name, DEFAULT_GROUP, { onLeftOut, ...options }),
+  );
+  if (left_out === undefined) return {};
+  // The reply of SQS has no field for a count.
+  const remedy = 'abort them, or run "phxqueue group purge --force"';
+  throw new QueueError('undos_pending', `the purge has left the workflows with undos pending (${left_out}): ${remedy}`);
 });
 
 const TagQueue = queueAction('admin', { Tags: Texts }, async (call, { Tags }) => {

@@ -10,6 +10,7 @@ const RETRYABLE = {
   queue_exists: false,
   queue_in_use: false,
   queue_protected: false,
+  undos_pending: false,
   group_pushes: false,
   defined_in_files: false,
   invalid_receipt: false,
@@ -91,4 +92,10 @@ export function checkInteger(name: string, value: number, min: number, max = Num
     false,
     name,
   );
+}
+
+/** The refusal to remove a workflow whose steps an abort would undo. `subject` names that workflow. */
+export function undosPendingError(subject: string): QueueError {
+  const remedy = 'abort it to run them, or use force to remove it without them';
+  return new QueueError('undos_pending', `${subject} has undos pending: ${remedy}`);
 }

@@ -7,7 +7,7 @@ import { like } from '../../../support/like.js';
 /** A record whose key follows from its time. */
 function recordAt(time_ms: number): ChangeRecord {
   const key = Buffer.from(String(time_ms).padStart(16));
-  return { key, time_ms, count: 3, reason: '', detail: '', before: 0, field: '' };
+  return { key, time_ms, count: 3, reason: '', detail: '', before: 0, field: '', left_out: 0, next: 0 };
 }
 
 function recordsAt(...times_ms: number[]): ChangeRecords {

@@ -125,6 +125,7 @@ test('after every command has been repeated on a full disk, a drain, a purge and
     ],
     purge_matching: [['store_full', () => ({ tenant_hash: 1, from: UNKNOWN_ID, before: UNKNOWN_ID + 1 })]],
     cancel: [['store_full', () => UNKNOWN_ID]],
+    forced_cancel: [['store_full', () => UNKNOWN_ID]],
     abort: [['store_full', () => ({ id: UNKNOWN_ID, change: change() })]],
     step: [
       ['store_full', (round) => ({ ...workflow, name_hash: round, record: Buffer.alloc(2 * KIB) })],

@@ -289,7 +289,7 @@ test('a search of the dead letters by their error finds history_lost', async (t)
   await (await next()).nack({ dead: true });
   const queue = await run(client.catalog.getQueue('orders'));
   t.is(await run(client.status.removeMatching('drop', queue, 'default', { reason: 'history_lost' })), 1);
-  like(t, await counts(), [{ dead: 1, history_lost: 0 }]);
+  like(t, await counts(), [{ dead: 1, staying_dead: 0 }]);
 });
 
 test('the marks outlast a restart, and end with their messages', async (t) => {

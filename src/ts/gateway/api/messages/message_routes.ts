@@ -1,4 +1,5 @@
 /** The routes that show and remove messages and dead letters without leasing them. */
+import { undosPendingError } from '../../../protocol/queues/errors.js';
 import {
   BATCH_BYTES_MAX,
   BATCH_MESSAGES_MAX,
@@ -31,6 +32,7 @@ import {
   shortText,
 } from '../fields.js';
 import { requireGroup } from '../group_rights.js';
+import { COUNT_FIELDS, countingLeftOut, Force } from '../left_out.js';
 import type { Caller } from '../operation.js';
 import { requireRight } from '../operation.js';
 import { ABORT_FIELDS } from '../outbox/source_rows.js';
@@ -258,9 +260,10 @@ const cancelMessage = route({
   summary: 'Remove a message for all groups, in any state',
   access: CONTROL,
   params: MessageParams,
+  query: Type.Object({ force: Type.Optional(Force) }),
   replies: { 204: null },
-  handle: async (call) =>
-    call.client.admin.cancelMessage(call.params.queue, call.params.id, await call.exchange.beginChange()),
+  handle: async ({ client, params: { queue, id }, query: { force }, exchange }) =>
+    client.admin.cancelMessage(queue, id, { force, ...(await exchange.beginChange()) }),
 });
 
 const AbortResult = Type.Object({
@@ -328,6 +331,8 @@ const REDRIVE_FIELDS = {
   }),
 };
 
+const DROP_FIELDS = { force: Force };
+
 function removalRoute(action: 'redrive' | 'drop', summary: string): Route {
   return route({
     method: 'POST',
@@ -342,20 +347,24 @@ function removalRoute(action: 'redrive' | 'drop', summary: string): Route {
         all: Type.Boolean({ description: 'Selects all dead letters, instead of `ids`.' }),
         reason: Reason,
         group: Name,
-        ...(action === 'redrive' ? REDRIVE_FIELDS : ({} as typeof REDRIVE_FIELDS)),
+        ...((action === 'redrive' ? REDRIVE_FIELDS : DROP_FIELDS) as typeof REDRIVE_FIELDS & typeof DROP_FIELDS),
       }),
       { description: 'Without `group`, the request applies to every group.' },
     ),
-    replies: { 200: Type.Object({ count: Count }) },
+    replies: { 200: Type.Object(action === 'redrive' ? { count: Count } : COUNT_FIELDS) },
     async handle(call) {
       const { client, caller } = call;
-      const { ids, all = false, reason, group, from_step, new_keys } = call.body;
+      const { ids, all = false, reason, group, from_step, new_keys, force } = call.body;
       if (all && ids !== undefined) throw invalidField('ids', 'must not be set with all');
       if (!all && ids === undefined && reason === undefined) throw invalidField('ids', 'or all or reason is required');
       const options = await call.exchange.beginChange();
       const checkSource = (source: string): void => requireRight(caller, 'admin', source);
       const removal = { action, group, ids, reason, from_step, new_keys, checkSource };
-      return { count: await removeDeadLetters(client, call.params.queue, removal, options) };
+      const counts = await countingLeftOut((onLeftOut) =>
+        removeDeadLetters(client, call.params.queue, removal, { force, onLeftOut, ...options }),
+      );
+      if (ids?.length === 1 && counts.count === 0 && counts.left_out) throw undosPendingError('the dead letter');
+      return counts;
     },
   });
 }

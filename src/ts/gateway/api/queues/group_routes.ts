@@ -17,6 +17,7 @@ import {
   QueueParams,
   shortText,
 } from '../fields.js';
+import { COUNT_FIELDS, countingLeftOut, Force } from '../left_out.js';
 import { requireRight } from '../operation.js';
 import { ApiError, invalidField } from '../problem.js';
 import { type Call, Reply, type Route, route } from '../route.js';
@@ -39,7 +40,7 @@ const URL = '/v1/queues/:queue/groups/:group';
 const ADMIN = { right: 'admin', on_queue: true } as const;
 const GroupParams = Type.Object({ queue: Name, group: Name });
 const CountedGroup = Type.Object(
-  { count: Count, ...GROUP_FIELDS },
+  { ...COUNT_FIELDS, ...GROUP_FIELDS },
   { description: 'The group, and the number of messages that the request affected.' },
 );
 
@@ -188,6 +189,7 @@ const purgeGroup = route({
       key: shortText(
         'Discards only the messages with this key. Without `tenant`, it selects among those that have none.',
       ),
+      force: Force,
     }),
   ),
   replies: { 200: CountedGroup },
@@ -198,10 +200,13 @@ const purgeGroup = route({
     // The entry is read first, because a failure after the purge would hide that the purge took place.
     const entry = await client.catalog.getQueue(queue);
     const is_filtered = (body.tenant ?? body.key) !== undefined;
-    const count = await (is_filtered
-      ? client.admin.purgeMatching(queue, group, body, options)
-      : client.admin.purge(queue, group, options));
-    return { count, ...(await describe(client, entry, group)) };
+    const counts = await countingLeftOut((onLeftOut) => {
+      const all_options = { force: body.force, onLeftOut, ...options };
+      return is_filtered
+        ? client.admin.purgeMatching(queue, group, body, all_options)
+        : client.admin.purge(queue, group, all_options);
+    });
+    return { ...counts, ...(await describe(client, entry, group)) };
   },
 });
 
@@ -230,8 +235,10 @@ const replayGroup = route({
     const options = await call.exchange.beginChange();
     const since_ms = parseInstant(body.since, 'since');
     const entry = await client.catalog.getQueue(queue);
-    const count = await client.admin.replay(queue, group, since_ms, options, body);
-    return { count, ...(await describe(client, entry, group)) };
+    const counts = await countingLeftOut((onLeftOut) =>
+      client.admin.replay(queue, group, since_ms, { onLeftOut, ...options }, body),
+    );
+    return { ...counts, ...(await describe(client, entry, group)) };
   },
 });
 

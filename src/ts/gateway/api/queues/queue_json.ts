@@ -221,7 +221,7 @@ export function groupJson(queue: QueueEntry, group: GroupEntry, counts: Counts):
 function countsJson(counts: GroupCounts | undefined): Partial<Static<typeof Group>> {
   if (counts === undefined) return {};
   // A request may repeat a group's info, so the info must not have a count that its schema lacks.
-  const { held_until_ms, held_tenants, history_lost: _, ...others } = counts;
+  const { held_until_ms, held_tenants, staying_dead: _, ...others } = counts;
   return {
     ...others,
     ...(held_until_ms > 0 && { held_until: formatInstant(held_until_ms) }),

@@ -16,6 +16,7 @@ const FINAL_REFUSALS = [
   'schedule_not_found',
   'queue_in_use',
   'workflow_limit',
+  'undos_pending',
 ] as const;
 
 /** One step of a change, as a request asks for it. */
@@ -48,7 +49,7 @@ export function admit(context: QueueContext, paxos_group: number, { stamp, name,
   checkAwaited(stamp, time_ms);
   if (!context.hasFeature(paxos_group, 'change_records')) return {};
   if (mayBeForgotten(stamp, changes.forgotten_ms, time_ms)) throw new QueueError('unavailable', FORGOTTEN_CHANGE, true);
-  return { record: { key, time_ms, count: 0, reason: '', detail: '', field: '', before: 0 } };
+  return { record: { key, time_ms, count: 0, reason: '', detail: '', field: '', before: 0, left_out: 0, next: 0 } };
 }
 
 /**
@@ -95,7 +96,7 @@ export interface Notes {
   readonly switched?: readonly number[];
   /** The position at which a search continues. */
   readonly next?: number;
-  readonly removal?: Removal;
+  readonly removal?: Omit<Removal, 'left_out'>;
   readonly ticket?: SignalTicket;
   /** The overrides that a change of a group has removed. */
   readonly removed_overrides?: readonly string[];
@@ -178,16 +179,21 @@ export function admitForGroup(
 }
 
 /** Whether an attempt has taken the step that `admitForGroup` would admit. */
-export function hasRecordForGroup(
+export function hasRecordForGroup(...step: Parameters<typeof recordForGroup>): boolean {
+  return recordForGroup(...step) !== undefined;
+}
+
+/** The record of the step that `admitForGroup` would admit, if an attempt has taken that step. */
+export function recordForGroup(
   context: QueueContext,
   target: QueueTarget,
   stamp: ChangeStamp | undefined,
   operation: string,
-): boolean {
+): ChangeRecord | undefined {
   const partition = context.find(target);
-  if (stamp === undefined || partition === undefined) return false;
+  if (stamp === undefined || partition === undefined) return undefined;
   const { changes } = context.options.machine.features(context.paxosGroupOf(target));
-  return changes.find(keyOf(nameForGroup(partition, target, operation), stamp)) !== undefined;
+  return changes.find(keyOf(nameForGroup(partition, target, operation), stamp));
 }
 
 function nameForGroup({ queue, index }: Partition, target: QueueTarget, operation: string): string {

@@ -66,6 +66,7 @@ const RULES: Rules = {
   share: () => 'paced',
   purge_matching: () => 'paced',
   cancel: () => 'paced',
+  forced_cancel: () => 'paced',
   abort: () => 'paced',
   carry: () => 'carry',
   // A workflow needs its steps to finish, but their values must not use up the space for leases.
@@ -125,18 +126,21 @@ const RULES: Rules = {
     const trims = history_bytes_max >= 0 && historyBytes(partition()) > history_bytes_max;
     return trims || hasExpiredData(partition(), now) ? 'always' : 'carry';
   },
-  purge({ forget_dedup_ids }, { context, command, partition, group }) {
+  purge({ forget_dedup_ids, is_forced }, { context, command, partition, group }) {
     const { groups, dedup } = partition();
     const covers_delayed = groups.size === 1 || context.hasFeature(context.paxosGroupOf(command), 'purge_of_delayed');
     const has_messages = group().ledger.open_count > 0 || (covers_delayed && partition().delayedCount(group()) > 0);
+    // A purge that spares workflows may remove nothing, so it could be repeated for ever.
+    if (!is_forced && group().undo_marks?.open.ids.count) return 'paced';
     return has_messages || group().blocked_keys > 0 || (forget_dedup_ids && dedup.count > 0) ? 'always' : { result: 0 };
   },
-  dead_letters({ redrive, ids, positions, before }, { group }) {
+  dead_letters({ redrive, ids, positions, before, is_forced }, { group }) {
     const oldest = group().dead.first;
     const has_older = oldest !== undefined && oldest.position < before;
     if (oldest === undefined || !(has_older || ids.length + positions.length > 0)) return { result: 0 };
     if (redrive) return 'change';
-    return has_older ? 'always' : 'paced';
+    const may_spare = !is_forced && group().undo_marks?.open.ids.count;
+    return has_older && !may_spare ? 'always' : 'paced';
   },
   drop_sends: (_, { partition }) => (partition().waiting_sends.count === 0 ? { result: 0 } : 'paced'),
   returns: ({ sent_before }) => (sent_before > 0 ? 'always' : 'change'),

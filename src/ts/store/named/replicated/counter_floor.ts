@@ -78,6 +78,7 @@ function renumber(partition: Partition, table: MessageTable, details?: MessageTa
     const [position, detail] = [partition.newPosition(), details?.get(ref.position)];
     table.remove(ref.position);
     table.append({ ...ref, position });
+    group?.staying_letters?.renumbered(ref.position, position);
     const placeholder = group?.placeholderOf(ref);
     if (placeholder !== undefined) placeholder.dead_position = position;
     if (detail === undefined) continue;

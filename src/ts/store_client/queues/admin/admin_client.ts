@@ -1,14 +1,14 @@
 import { checkText } from '../../../common/queue_api/message_check.js';
-import type { ListTenantsResponse, QueueEntry } from '../../../protocol/messages.js';
+import type { ListTenantsResponse, PurgeRange, QueueEntry } from '../../../protocol/messages.js';
 import { checkArgument, checkInteger, hasReason, QueueError } from '../../../protocol/queues/errors.js';
 import { parseMessageId } from '../../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX, checkBatch, QUEUE_ERRORS } from '../../../protocol/queues/limits.js';
-import { compareTenants, type TenantRank } from '../../../protocol/queues/methods.js';
+import { type ArgumentsOf, compareTenants, type TenantRank } from '../../../protocol/queues/methods.js';
 import { checkRenewable } from '../../../protocol/queues/new_keys.js';
 import { DEFAULT_GROUP } from '../../../protocol/queues/settings.js';
 import type { CatalogClient, GroupOfQueue } from '../catalog/catalog_client.js';
 import type { CallOptions, QueueConnection } from '../connection/connection.js';
-import { type ChangeStep, changeEachPartition, eachPartition } from '../connection/each_partition.js';
+import { type ChangeStep, changeEachPartition, eachPartition, type UndoOptions } from '../connection/each_partition.js';
 import { readFinishedPage } from '../inspecting/finished_pages.js';
 import { type ListOptions, type MessagePage, PAGE_SIZE, readPage } from '../inspecting/message_pages.js';
 import { type QueueStats, readStats } from '../inspecting/queue_stats.js';
@@ -23,6 +23,7 @@ export type { GroupCounts, QueueStats } from '../inspecting/queue_stats.js';
 export type DeadLetterSelection = ({ readonly ids: readonly string[] } | { readonly all: true }) & {
   readonly from_step?: string | undefined;
   readonly new_keys?: boolean | undefined;
+  readonly only_staying?: boolean | undefined;
 };
 
 /** The options of a replay. */
@@ -80,7 +81,7 @@ export class AdminClient {
     queue: string,
     group: string,
     since_ms: number,
-    options?: CallOptions,
+    options?: CallOptions & Pick<UndoOptions, 'onLeftOut'>,
     { only_skipped, new_keys }: ReplayMode = {},
   ): Promise<number> {
     checkInteger('since_ms', since_ms, 0);
@@ -89,9 +90,11 @@ export class AdminClient {
       await this.#connection.levels.checkRequest('ReplayGroup', fields, options, target.queue.partitions);
       // The settings of a cached entry may be stale.
       if (new_keys) checkRenewable(await this.#catalog.getQueue(queue, options));
-      return changeEachPartition(target.queue, (index) =>
-        this.#connection.callPartition('ReplayGroup', { index, ...target }, fields, options),
-      );
+      return changeEachPartition(target.queue, async (index) => {
+        const reply = await this.#connection.callPartition('ReplayGroup', { index, ...target }, fields, options);
+        options?.onLeftOut?.(reply.left_out);
+        return reply;
+      });
     });
   }
 
@@ -100,14 +103,27 @@ export class AdminClient {
    * due yet stay below feature level 5 if the queue has another group. Dead letters stay.
    */
   purge(
-    queue: string,
+    name: string,
     group: string,
-    options: CallOptions & { readonly forget_dedup_ids?: boolean } = {},
+    options: CallOptions & UndoOptions & { readonly forget_dedup_ids?: boolean } = {},
   ): Promise<number> {
-    const { forget_dedup_ids } = options;
-    return this.#count(queue, group, options, (partition) =>
-      this.#connection.callPartition('PurgeGroup', partition, { forget_dedup_ids }, options),
-    );
+    const fields = { forget_dedup_ids: options.forget_dedup_ids, force: options.force };
+    return this.#catalog.withGroup(name, group, options, async (target) => {
+      if (options.force)
+        await this.#connection.levels.checkRequest('PurgeGroup', fields, options, target.queue.partitions);
+      return changeEachPartition<PurgeRange>(target.queue, async (index, range) => {
+        const partition = { index, ...target };
+        if (range !== undefined) return this.#purgeRange(partition, { all: true }, range, options);
+        const { count, left_out, rest } = await this.#connection.callPartition(
+          'PurgeGroup',
+          partition,
+          fields,
+          options,
+        );
+        options.onLeftOut?.(left_out);
+        return { count, progress: rest };
+      });
+    });
   }
 
   /** Like `purge`, for the messages of one tenant or key. A key alone selects among the messages without a tenant. */
@@ -115,22 +131,32 @@ export class AdminClient {
     name: string,
     group: string,
     { tenant = '', key = '' }: MessageFilter,
-    options?: CallOptions,
+    options?: CallOptions & UndoOptions,
   ): Promise<number> {
+    const selection = { tenant, key, force: options?.force };
     return this.#catalog.withGroup(name, group, options, async (target) => {
       const { queue } = target;
       // The items of a pub are spread by other rules.
       const only_index = queue.pub_id === 0 ? partitionOfKey(queue, tenant || key) : undefined;
       if (only_index === undefined)
-        await this.#connection.levels.checkRequest('PurgeMatching', { tenant, key }, options, queue.partitions);
-      const step = async (index: number, range = { from: 0, before: 0 }): Promise<ChangeStep<typeof range>> => {
-        const fields = { tenant, key, ...range };
-        const reply = await this.#connection.callPartition('PurgeMatching', { index, ...target }, fields, options);
-        const { count, from, before } = reply;
-        return { count, progress: from === 0 ? undefined : { from, before } };
-      };
+        await this.#connection.levels.checkRequest('PurgeMatching', selection, options, queue.partitions);
+      const step = (index: number, range: PurgeRange = { from: 0, before: 0 }): Promise<ChangeStep<PurgeRange>> =>
+        this.#purgeRange({ index, ...target }, selection, range, options);
       return changeEachPartition(queue, step, only_index);
     });
+  }
+
+  async #purgeRange(
+    partition: GroupOfQueue & { readonly index: number },
+    selection: ArgumentsOf<'PurgeMatching'>,
+    range: PurgeRange,
+    options: (CallOptions & UndoOptions) | undefined,
+  ): Promise<ChangeStep<PurgeRange>> {
+    const fields = { ...range, ...selection };
+    const reply = await this.#connection.callPartition('PurgeMatching', partition, fields, options);
+    const { count, left_out, from, before } = reply;
+    options?.onLeftOut?.(left_out);
+    return { count, progress: from === 0 ? undefined : { from, before } };
   }
 
   /** Reads a page of the tenants that have messages in a group, largest backlog first. */
@@ -155,7 +181,12 @@ export class AdminClient {
   }
 
   /** Deletes dead letters, and resolves to their number. */
-  drop(queue: string, group: string, selection: DeadLetterSelection, options?: CallOptions): Promise<number> {
+  drop(
+    queue: string,
+    group: string,
+    selection: DeadLetterSelection,
+    options?: CallOptions & UndoOptions,
+  ): Promise<number> {
     return this.#removeDeadLetters('DropMessages', queue, group, selection, options);
   }
 
@@ -164,13 +195,18 @@ export class AdminClient {
     return this.#status.find(name, id, options);
   }
 
-  /** Removes a message for all lease groups, in whatever state it is. */
-  cancelMessage(name: string, id: string, options?: CallOptions): Promise<void> {
+  /** Removes a message for all lease groups, in whatever state it is. One with open undos needs `force`. */
+  cancelMessage(name: string, id: string, options?: CallOptions & Pick<UndoOptions, 'force'>): Promise<void> {
     return this.#catalog.withQueue(name, options, async (queue) => {
       const address = requireId(queue, id);
       const partition = { queue, index: address.index };
       try {
-        await this.#connection.callPartition('CancelMessage', partition, { id: address.id }, options);
+        await this.#connection.callPartition(
+          'CancelMessage',
+          partition,
+          { id: address.id, force: options?.force },
+          options,
+        );
       } catch (error) {
         if (!(hasReason(error, 'message_not_found') && error.outcome_unknown)) throw error;
         // Without a record, an attempt whose reply was lost has probably removed the message.
@@ -207,7 +243,7 @@ export class AdminClient {
     name: string,
     group: string,
     selection: DeadLetterSelection,
-    options: CallOptions | undefined,
+    options: (CallOptions & UndoOptions) | undefined,
   ): Promise<number> {
     const all = !('ids' in selection);
     checkArgument(all ? selection.all === true : !('all' in selection), 'select dead letters by either ids or all');
@@ -215,15 +251,36 @@ export class AdminClient {
     checkBatch(texts.length);
     // A cached entry would make the ids of a queue that was created again look unknown.
     if (!all) await this.#catalog.getQueue(name, options);
-    return this.#count<{ before: number; step: number }>(name, group, options, async (partition, progress) => {
-      const addresses = texts.flatMap((text) => parseMessageId(partition.queue, text) ?? []);
-      const ids = addresses.filter(({ index }) => index === partition.index).map(({ id }) => id);
-      if (!all && ids.length === 0) return { count: 0 };
-      const { from_step, new_keys } = selection;
-      const fields = { ids, all, from_step, new_keys, before: 0, step: 0, ...progress };
-      const { count, next } = await this.#connection.callPartition(method, partition, fields, options);
-      return { count, progress: next === 0 ? undefined : { before: next, step: fields.step + 1 } };
-    });
+    return this.#count<{ from: number; before: number; step: number }>(
+      name,
+      group,
+      options,
+      async (partition, progress) => {
+        const addresses = texts.flatMap((text) => parseMessageId(partition.queue, text) ?? []);
+        const ids = addresses.filter(({ index }) => index === partition.index).map(({ id }) => id);
+        if (!all && ids.length === 0) return { count: 0 };
+        const { from_step, new_keys, only_staying } = selection;
+        const fields = {
+          ids,
+          all,
+          from_step,
+          new_keys,
+          only_staying,
+          force: options?.force,
+          before: 0,
+          step: 0,
+          ...progress,
+        };
+        const { count, left_out, from, next } = await this.#connection.callPartition(
+          method,
+          partition,
+          fields,
+          options,
+        );
+        options?.onLeftOut?.(left_out);
+        return { count, progress: next === 0 ? undefined : { from, before: next, step: fields.step + 1 } };
+      },
+    );
   }
 
   /** Runs an operation on every partition of a group, and adds up the results. */

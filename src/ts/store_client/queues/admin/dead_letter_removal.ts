@@ -5,6 +5,7 @@ import { parseMessageId } from '../../../protocol/queues/ids.js';
 import { checkRenewable } from '../../../protocol/queues/new_keys.js';
 import { settingsOf } from '../../../protocol/queues/settings.js';
 import type { CallOptions } from '../connection/connection.js';
+import type { UndoOptions } from '../connection/each_partition.js';
 import type { DeadLetterFilter } from '../inspecting/status_client.js';
 import type { QueueClient } from '../queue_client.js';
 
@@ -24,12 +25,13 @@ export async function removeDeadLetters(
   client: QueueClient,
   name: string,
   request: DeadLetterRemoval,
-  options: CallOptions,
+  options: CallOptions & UndoOptions,
 ): Promise<number> {
   const { action, ids, from_step, new_keys } = request;
   const queue = await client.catalog.getQueue(name);
   // Every method that this change may call needs the same features for these two fields.
   await client.levels.checkRequest('RedriveMessages', { from_step, new_keys }, options, queue.partitions);
+  if (options.force) await client.levels.checkRequest('DropMessages', { force: true }, options, queue.partitions);
   if (new_keys) checkRenewable(queue);
   const { dead_letter_queue } = settingsOf(queue);
   const returns =
@@ -39,14 +41,27 @@ export async function removeDeadLetters(
   const record = (removal: Removal): Promise<Removal> =>
     client.status.recordRemoval(action, { queue, index }, removal, options);
   const { last_group_id } = queue;
-  const first = await record({ dead_letter_queue: returns ? dead_letter_queue : '', last_group_id, count: -1 });
-  if (first.count >= 0) return first.count;
-  const count = await remove(client, queue, request, first, options);
+  const first = await record({
+    dead_letter_queue: returns ? dead_letter_queue : '',
+    last_group_id,
+    count: -1,
+    left_out: 0,
+  });
+  const report = ({ count, left_out }: Removal): number => {
+    options.onLeftOut?.(left_out);
+    return count;
+  };
+  if (first.count >= 0) return report(first);
+  const result = { ...first };
+  const onLeftOut = (count: number): void => {
+    result.left_out += count;
+  };
+  result.count = await remove(client, queue, request, first, { ...options, onLeftOut });
   try {
-    return (await record({ ...first, count })).count;
+    return report(await record(result));
   } catch (error) {
     // The change is complete, and each of its steps has a record of its own.
-    if (error instanceof QueueError) return count;
+    if (error instanceof QueueError) return report(result);
     throw error;
   }
 }
@@ -61,34 +76,29 @@ async function remove(
   queue: QueueEntry,
   { action, group, ids, reason, from_step, new_keys, checkSource }: DeadLetterRemoval,
   { dead_letter_queue, last_group_id }: Removal,
-  options: CallOptions,
+  options: CallOptions & UndoOptions,
 ): Promise<number> {
   const newer = leaseGroups({ groups: queue.groups.filter(({ group_id }) => group_id > last_group_id) });
   if (group !== undefined && newer.includes(group))
     throw new QueueError('group_not_found', `group "${group}" was created after this change began`);
   const groups = group === undefined ? leaseGroups(queue).filter((each) => !newer.includes(each)) : [group];
-  if (dead_letter_queue !== '') {
-    checkSource?.(dead_letter_queue);
-    return client.status.returnDeadLetters(
-      queue,
-      groups,
-      { ids, reason, from_step, new_keys },
-      options,
-      dead_letter_queue,
-    );
-  }
+  const returns = dead_letter_queue !== '';
+  if (returns) checkSource?.(dead_letter_queue);
+  // Workflows with undos stay out of the dead-letter queue, and need stable keys.
+  const has_own_letters = !returns || settingsOf(queue).stable_keys;
+  const mode = { from_step, new_keys, only_staying: returns };
   let count = 0;
   try {
-    for (const each of groups) {
+    for (const each of has_own_letters ? groups : []) {
       count += await (reason === undefined
-        ? client.admin[action](
-            queue.name,
-            each,
-            ids === undefined ? { all: true, from_step, new_keys } : { ids, from_step, new_keys },
-            options,
-          )
-        : client.status.removeMatching(action, queue, each, { ids, reason, from_step, new_keys }, options));
+        ? client.admin[action](queue.name, each, ids === undefined ? { all: true, ...mode } : { ids, ...mode }, options)
+        : client.status.removeMatching(action, queue, each, { ids, reason, ...mode }, options));
     }
+    const filter = { ids, reason, from_step, new_keys };
+    // A redrive whose ids have all stayed in their group does not need the other queue.
+    const is_done = count > 0 && groups.length === 1 && count === ids?.length;
+    if (returns && !is_done)
+      count += await client.status.returnDeadLetters(queue, groups, filter, options, dead_letter_queue);
   } catch (error) {
     throw count > 0 && error instanceof QueueError ? new QueueError(error.reason, error.message, true) : error;
   }

@@ -23,6 +23,14 @@ export interface ChangeStep<Progress> {
   readonly progress?: Progress | undefined;
 }
 
+/** How a change treats the workflows that it would normally leave out because of their undos. */
+export interface UndoOptions {
+  /** A drop, a cancel or a purge removes them too. */
+  readonly force?: boolean | undefined;
+  /** Is called with the number of workflows that each step has left out. */
+  readonly onLeftOut?: ((count: number) => void) | undefined;
+}
+
 /**
  * Takes the steps of a change in each partition, or just in `only_index`, and adds up their counts. A refusal by a full
  * disk is reported at the end, because the change of a later partition may be the one that frees space.

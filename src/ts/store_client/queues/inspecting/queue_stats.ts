@@ -18,7 +18,7 @@ const SUMMED = [
   'in_flight',
   'delayed',
   'dead',
-  'history_lost',
+  'staying_dead',
   'blocked_keys',
   'held_tenants',
   'workers',

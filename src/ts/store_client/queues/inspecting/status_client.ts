@@ -9,7 +9,7 @@ import type { ArgumentsOf } from '../../../protocol/queues/methods.js';
 import { settingsOf } from '../../../protocol/queues/settings.js';
 import type { CatalogClient } from '../catalog/catalog_client.js';
 import type { CallOptions, QueueConnection } from '../connection/connection.js';
-import { changeEachPartition } from '../connection/each_partition.js';
+import { changeEachPartition, type UndoOptions } from '../connection/each_partition.js';
 import { type Message, toMessage } from '../receiving/received_messages.js';
 import { partitionOfKey } from '../sending/partitioning.js';
 import { type MessageStatus, statusOf } from './message_pages.js';
@@ -63,6 +63,8 @@ export interface DeadLetterFilter {
   readonly from_step?: string | undefined;
   /** A redrive gives the messages new keys. */
   readonly new_keys?: boolean | undefined;
+  /** A redrive takes only the workflows that stay out of the `dead_letter_queue` because of their undos. */
+  readonly only_staying?: boolean | undefined;
 }
 
 /** Shows what has happened to messages, waits for their outcomes, and runs failed messages again. */
@@ -161,18 +163,21 @@ export class StatusClient {
     action: 'redrive' | 'drop',
     { name, partitions }: QueueEntry,
     group: string,
-    { ids: texts, reason, from_step, new_keys }: DeadLetterFilter,
-    options?: CallOptions,
+    { ids: texts, reason, from_step, new_keys, only_staying }: DeadLetterFilter,
+    options?: CallOptions & UndoOptions,
   ): Promise<number> {
     checkBatch(texts?.length ?? 0);
-    await this.#connection.levels.checkRequest('RemoveMatchingDead', { from_step, new_keys }, options, partitions);
+    const mode = { from_step, new_keys, only_staying, force: options?.force };
+    await this.#connection.levels.checkRequest('RemoveMatchingDead', mode, options, partitions);
     return this.#catalog.withGroup(name, group, options, (target) => {
       const addresses = texts?.flatMap((text) => parseMessageId(target.queue, text) ?? []);
       return changeEachPartition<ScanProgress>(target.queue, async (index, progress) => {
         const ids = addresses?.filter((address) => address.index === index).map(({ id }) => id);
         if (ids?.length === 0) return { count: 0 };
-        const fields = { redrive: action === 'redrive', reason, ids, progress, from_step, new_keys };
-        return this.#connection.callPartition('RemoveMatchingDead', { index, ...target }, fields, options);
+        const fields = { redrive: action === 'redrive', reason, ids, progress, ...mode };
+        const reply = await this.#connection.callPartition('RemoveMatchingDead', { index, ...target }, fields, options);
+        options?.onLeftOut?.(reply.left_out);
+        return reply;
       });
     });
   }
@@ -251,10 +256,10 @@ export class StatusClient {
       const counts = (await readStats(this.#connection, queue, options)).groups.filter(({ name }) =>
         groups.includes(name),
       );
-      const sum = (field: 'dead' | 'dead_lettered' | 'history_lost'): number =>
+      const sum = (field: 'dead' | 'dead_lettered' | 'staying_dead'): number =>
         counts.reduce((total, each) => total + each[field], 0);
       wanted ??= sum('dead_lettered');
-      const moving = sum('dead') - sum('history_lost');
+      const moving = sum('dead') - sum('staying_dead');
       const gone = sum('dead_lettered') - moving;
       if (moving === 0 || gone >= wanted) return true;
       if (gone > moved) {

@@ -11,7 +11,7 @@ import { readQueueEntry } from '../../../../store_client/queues/catalog/catalog_
 import type { QueueConnection } from '../../../../store_client/queues/connection/connection.js';
 import { type QueueContext, RefusalError } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
-import { hasLettersToMove } from '../../replicated/leases/control/lost_history.js';
+import { hasLettersToMove } from '../../replicated/leases/control/staying_letters.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { type Backlog, type BacklogTools, firstRefs, partitionKey } from '../forwarding/backlog.js';
 import { deadLetterBacklog } from '../forwarding/dead_letter_backlog.js';

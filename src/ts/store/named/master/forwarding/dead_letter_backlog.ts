@@ -9,7 +9,7 @@ import { forwardedCopy } from '../../../../protocol/queues/message.js';
 import { earlierOrigins } from '../../../../protocol/queues/origins.js';
 import { partitionOfKey } from '../../../../store_client/queues/sending/partitioning.js';
 import { targetOf } from '../../context.js';
-import { isLostLetter, lostLetterCount } from '../../replicated/leases/control/lost_history.js';
+import { isStaying, stayingCount } from '../../replicated/leases/control/staying_letters.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { renewalOf } from '../../replicated/leases/replays/new_keys.js';
@@ -38,7 +38,7 @@ export function deadLetterBacklog(tools: BacklogTools, source_partition: Partiti
   const removeThrough = async (position: number): Promise<void> => {
     const before = position + 1;
     const present = (): LeaseGroup | undefined => context.find(from)?.groups.get(group_id);
-    const has_details = present()?.workflows || present()?.control?.lost_letters;
+    const has_details = present()?.workflows || present()?.staying_letters;
     const command = has_details ? { before, is_forwarded: true } : { before };
     // One command may run out of steps before it has removed them all.
     do await context.apply(from, 'dead_letters', command);
@@ -52,11 +52,11 @@ export function deadLetterBacklog(tools: BacklogTools, source_partition: Partiti
     refsIn({ settings, groups }) {
       const group = groups.get(group_id);
       if (group === undefined || settings.dead_letter_queue !== name) return undefined;
-      return { count: group.dead.count - lostLetterCount(group), from: () => group.dead.from(passedBefore(group)) };
+      return { count: group.dead.count - stayingCount(group), from: () => group.dead.from(passedBefore(group)) };
     },
     async read(partition, oldest) {
       const group = partition.group(group_id);
-      const refs = oldest.filter(({ id }) => !isLostLetter(group, id));
+      const refs = oldest.filter((ref) => !isStaying(group, ref));
       const keeps_all = context.hasFeature(context.paxosGroupOf(from), 'complete_returns');
       const failed_steps = refs.map(({ id }) => group.workflows?.journals.failedStepOf(group, id));
       const renewals = refs.map(({ id }) => renewalOf(group, id));
@@ -111,5 +111,5 @@ export function deadLetterBacklog(tools: BacklogTools, source_partition: Partiti
 
 /** The position before which a group has no dead letters left but those that stay in it. */
 function passedBefore(group: LeaseGroup | undefined): number {
-  return group?.control?.lost_letters?.passed_before ?? 0;
+  return group?.staying_letters?.passed_before ?? 0;
 }

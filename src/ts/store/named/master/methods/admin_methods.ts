@@ -1,6 +1,13 @@
 /** The RPC methods of partitions that operators and other stores call, as opposed to senders and workers. */
 
-import type { MessageRequest, PartitionConfig, QueueTarget } from '../../../../protocol/messages.js';
+import type {
+  CountResponse,
+  Init,
+  MessageRequest,
+  PartitionConfig,
+  PurgeRequest,
+  QueueTarget,
+} from '../../../../protocol/messages.js';
 import { checkAwaited } from '../../../../protocol/queues/change_stamp.js';
 import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
 import { FIRST_PARTITION_NUMBER, GROUPS_MAX, PUB_PARTITIONS_MAX } from '../../../../protocol/queues/limits.js';
@@ -19,7 +26,7 @@ import type { RecordReader } from '../../record_reader.js';
 import { countOf } from '../../replicated/changes/records.js';
 import { checkNotReplaced } from '../../replicated/leases/replacements.js';
 import type { Handlers } from '../../service.js';
-import { admitForGroup, admitInPartition, recordingRefusal } from '../change_admission.js';
+import { admitForGroup, admitInPartition, recordingRefusal, storedRecord } from '../change_admission.js';
 import type { WaitingSendMethod } from '../forwarding/waiting_send_methods.js';
 import { completedPlacements, installPlaced } from '../moves/copies.js';
 import type { MoveMethod } from '../moves/service.js';
@@ -114,13 +121,8 @@ export function adminMethods(
       await context.apply(target, 'close', true);
       return {};
     },
-    ReplayGroup: async (target, request) => ({ count: await replayGroup(context, target, request) }),
-    async PurgeGroup(target, { forget_dedup_ids, change }) {
-      const { earlier, record } = admitForGroup(context, target, change, 'purge');
-      if (earlier !== undefined) return { count: countOf(earlier) };
-      checkUnprotected(context.partition(target).queue, 'purge it without a tenant or a key');
-      return { count: await context.apply(target, 'purge', { forget_dedup_ids, change: record }) };
-    },
+    ReplayGroup: (target, request) => replayGroup(context, target, request),
+    PurgeGroup: (target, request) => purgeGroup(context, target, request),
     PurgeMatching: (target, request) => purgeMatching(context, target, request),
     ListTenants: (target, request) => listTenants(context, reader, target, request),
     RedriveMessages: (target, request) => removeDeadLetters(context, target, request, true),
@@ -157,8 +159,26 @@ export function adminMethods(
   };
 }
 
+/** Handles a PurgeGroup request. A purge that spares workflows may take further steps, which are PurgeMatching requests. */
+async function purgeGroup(
+  context: QueueContext,
+  target: QueueTarget,
+  { forget_dedup_ids, force, change }: PurgeRequest,
+): Promise<Init<CountResponse>> {
+  const { earlier, record } = admitForGroup(context, target, change, 'purge');
+  if (earlier === undefined) checkUnprotected(context.partition(target).queue, 'purge it without a tenant or a key');
+  const command = { forget_dedup_ids, is_forced: force, change: record };
+  const count = earlier === undefined ? await context.apply(target, 'purge', command) : countOf(earlier);
+  const { left_out = 0, next = 0, before = 0 } = earlier ?? storedRecord(context, target, record) ?? {};
+  return { count, left_out, rest: next === 0 ? undefined : { from: next, before } };
+}
+
 /** Resolves to 1 if this or an earlier attempt has removed the message, and otherwise to 0. */
-async function cancel(context: QueueContext, target: QueueTarget, { id, change }: MessageRequest): Promise<number> {
+async function cancel(
+  context: QueueContext,
+  target: QueueTarget,
+  { id, force, change }: MessageRequest,
+): Promise<number> {
   const partition = context.partition(target);
   const is_recorded = context.hasFeature(context.paxosGroupOf(target), 'complete_change_records');
   if (!is_recorded && change !== undefined) checkAwaited(change, context.options.environment.wall_ms());
@@ -170,7 +190,7 @@ async function cancel(context: QueueContext, target: QueueTarget, { id, change }
   if (earlier !== undefined) return countOf(earlier);
   return recordingRefusal(context, target, { stamp: change, record }, () => {
     checkNotReplaced(partition, id);
-    return context.apply(target, 'cancel', id, record);
+    return context.apply(target, force ? 'forced_cancel' : 'cancel', id, record);
   });
 }
 

@@ -3,7 +3,7 @@
 import type { GroupStats, Init, PartitionStats } from '../../../../protocol/messages.js';
 import type { QueueContext } from '../../context.js';
 import type { Times } from '../../replicated/leases/command.js';
-import { lostLetterCount } from '../../replicated/leases/control/lost_history.js';
+import { stayingCount } from '../../replicated/leases/control/staying_letters.js';
 import { currentCut, historyBytes, oldestInHistory } from '../../replicated/leases/history.js';
 import { WHOLE_GROUP } from '../../replicated/leases/lanes/holds.js';
 import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
@@ -74,7 +74,7 @@ export function groupStats(partition: Partition, group: LeaseGroup, wall_ms: num
     in_flight: in_flight.size,
     delayed: partition.delayedCount(group) - (group.control?.aborted_delay_count ?? 0) + delayed_count,
     dead: group.dead.count,
-    history_lost: lostLetterCount(group),
+    staying_dead: stayingCount(group),
     blocked_keys: group.blocked_keys,
     deliverable: deliverableCount(group, ready_count),
     oldest_ready_age_ms: ready_count === 0 ? 0 : oldestReadyAgeMs(group, wall_ms),

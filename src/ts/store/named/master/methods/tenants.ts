@@ -13,6 +13,7 @@ import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.
 import { BATCH_MESSAGES_MAX, checkKey, PRIORITY_MAX } from '../../../../protocol/queues/limits.js';
 import { decodeRecords } from '../../../../protocol/queues/many_headers.js';
 import { compareTenants } from '../../../../protocol/queues/methods.js';
+import { checkUnprotected } from '../../../../protocol/queues/settings.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import { Heap } from '../../replicated/leases/collections/heap.js';
@@ -54,30 +55,34 @@ export async function listTenants(
 export async function purgeMatching(
   context: QueueContext,
   target: QueueTarget,
-  { tenant, key, from, before, change }: PurgeMatchingRequest,
+  { tenant, key, from, before, all, force, change }: PurgeMatchingRequest,
 ): Promise<PurgeMatchingResponse> {
   checkKey('tenant', tenant);
   checkKey('key', key);
-  checkArgument(tenant !== '' || key !== '', 'the request needs a tenant or a key');
+  checkArgument(tenant !== '' || key !== '' || (all && before !== 0), 'the request needs a tenant or a key');
   checkInteger('before', before, 0);
   // The search for delayed messages that have moved continues beyond `before`.
   checkInteger('from', from, 0, before === 0 ? 0 : Number.MAX_SAFE_INTEGER);
   const partition = context.partition(target);
-  if (before === 0) return { count: 0, from: 1, before: await fixRange(context, target, change) };
+  if (before === 0) return { count: 0, left_out: 0, from: 1, before: await fixRange(context, target, change) };
   const { earlier, record } = admitForGroup(context, target, change, `purge matching from ${from}`);
-  if (earlier !== undefined) return { count: notesOf(earlier).count ?? earlier.count, from: earlier.before, before };
+  if (earlier !== undefined)
+    return { count: notesOf(earlier).count ?? earlier.count, left_out: earlier.left_out, from: earlier.before, before };
+  if (all) checkUnprotected(partition.queue, 'purge it without a tenant or a key');
   const { nonce } = partition.queue;
   const command = { tenant_hash: tenantHash(tenant, nonce), key_hash: scopedKeyHash(key, tenant, nonce), from, before };
   const is_atomic = context.hasFeature(context.paxosGroupOf(target), 'atomic_change_records');
-  const { count, next } = await context.apply(target, 'purge_matching', {
+  const { count, left_out, next } = await context.apply(target, 'purge_matching', {
     change: is_atomic ? record : undefined,
+    all,
+    is_forced: force,
     ...command,
   });
   // At level 3 the command has no field for a record. A step that has made no progress is repeated under the same name.
   if (!is_atomic && record !== undefined && next !== from) {
     await storeRecord(context, target, withNotes({ ...record, before: next }, { count }));
   }
-  return { count, from: next, before };
+  return { count, left_out, from: next, before };
 }
 
 /** A command that selects no dead letter changes nothing but the records. */

@@ -62,7 +62,7 @@ export function removeMatchingDead(
   context: QueueContext,
   reader: RecordReader,
   target: QueueTarget,
-  { redrive, reason, ids, progress, change, from_step, new_keys }: MatchingDeadRequest,
+  { redrive, reason, ids, progress, change, from_step, new_keys, force, only_staying }: MatchingDeadRequest,
 ): Promise<Init<ScanResponse>> {
   checkBatch(ids.length);
   for (const id of ids) checkInteger('each id', id, 1);
@@ -81,13 +81,14 @@ export function removeMatchingDead(
       const apply: Selection['apply'] = async (record) => {
         const { dead_letter_queue } = partition.settings;
         // A dead letter may already have a copy there, and a redrive would leave the message in both queues.
-        if (redrive && dead_letter_queue !== '' && positions.length > 0) {
+        if (redrive && dead_letter_queue !== '' && positions.length > 0 && !only_staying) {
           throw new QueueError(
             'queue_in_use',
             `the dead letters are moving to queue "${dead_letter_queue}": try again`,
           );
         }
-        return context.apply(target, 'dead_letters', { redrive, positions, from_step_hash, renewal, change: record });
+        const command = { redrive, positions, from_step_hash, renewal, is_forced: force, only_staying, change: record };
+        return context.apply(target, 'dead_letters', command);
       };
       return { next, apply };
     },

@@ -39,13 +39,14 @@ export async function takeStep(context: QueueContext, target: QueueTarget, scan:
   checkInteger('from', from, 0, before);
   const name = `${scan.name} ${partition.queue.name} ${partition.index} ${step}`;
   const { earlier, record } = admitInPartition(context, partition, { stamp: scan.change, name });
-  const respond = (count: number, next: number, end: number): Init<ScanResponse> => ({
+  const respond = (count: number, next: number, end: number, left_out = 0): Init<ScanResponse> => ({
     count,
+    left_out,
     progress: next < end ? { from: next, before: end, step: step + 1 } : undefined,
   });
   // Below level 5, a record does not say where its step ended, so the next step searches the range again.
   const repeat = (first: ChangeRecord): Init<ScanResponse> =>
-    respond(countOf(first), notesOf(first).next ?? from, first.before);
+    respond(countOf(first), notesOf(first).next ?? from, first.before, first.left_out);
   if (earlier !== undefined) return repeat(earlier);
   const { next, apply } = await scan.search(partition, from, before);
   const notes_next = context.hasFeature(context.paxosGroupOf(target), 'complete_change_records');

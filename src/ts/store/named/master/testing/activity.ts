@@ -5,7 +5,7 @@
 
 import type { Activity } from '../../../../protocol/messages.js';
 import type { Times } from '../../replicated/leases/command.js';
-import { hasLettersToMove } from '../../replicated/leases/control/lost_history.js';
+import { hasLettersToMove } from '../../replicated/leases/control/staying_letters.js';
 import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { Partition } from '../../replicated/leases/partition.js';

@@ -15,6 +15,9 @@ import { digestText } from '../leases/digests.js';
 /** A Paxos group remembers this many changes. All replicas must use the same number. */
 export const CHANGE_RECORDS_MAX = 10_000;
 
+/** The result of a step that has more to record than its count. `ChangeRecord` describes the fields. */
+export type StepCounts = Pick<ChangeRecord, 'count'> & Partial<Pick<ChangeRecord, 'left_out' | 'next' | 'before'>>;
+
 /** The outcomes of the latest changes, including those that changed nothing or were refused. */
 export class ChangeRecords {
   /** The time of the last record that was dropped, or 0. */
@@ -51,10 +54,11 @@ export class ChangeRecords {
   }
 
   /** Runs an operation that counts messages, unless it has a record. A record of a refusal is only stored. */
-  applyOnce(record: ChangeRecord, run: () => number): number {
+  applyOnce(record: ChangeRecord, run: () => number | StepCounts): number {
     const earlier = this.find(record.key);
     if (earlier !== undefined) return countOf(earlier);
-    const done = record.reason === '' ? { ...record, count: run() } : record;
+    const result = record.reason === '' ? run() : record;
+    const done = typeof result === 'number' ? { ...record, count: result } : { ...record, ...result };
     this.add(done);
     return countOf(done);
   }

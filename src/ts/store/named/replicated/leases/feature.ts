@@ -9,17 +9,18 @@ import { hasFeature, levelOf } from '../../../../common/queue_api/feature_levels
 import { assert } from '../../../../errors.js';
 import {
   type CarryCommand,
-  type DeadLetterCommand,
   decode,
   type PartitionCommand,
+  type PurgeCommand,
   type ReplayGroupCommand,
 } from '../../../../protocol/messages.js';
-import { QueueError } from '../../../../protocol/queues/errors.js';
+import { QueueError, undosPendingError } from '../../../../protocol/queues/errors.js';
 import { isWait } from '../../../../protocol/queues/workflows.js';
 import { itemChecksum } from '../../../shared/item_checksum.js';
 import type { Feature } from '../../../state/feature.js';
 import type { GroupState } from '../../../state/group_state.js';
 import type { StoreStateMachine } from '../../../state/state_machine.js';
+import type { StepCounts } from '../changes/records.js';
 import { startAtFloor } from '../counter_floor.js';
 import { type AckOutcomes, ackWithSends } from '../forwarding/ack_with_sends.js';
 import { applyMoveStep } from '../moves/apply.js';
@@ -27,7 +28,7 @@ import { applyScheduleCommand, applyScheduledSend } from '../schedules/apply.js'
 import { applyControls, type ControlsResult } from '../sources/controls.js';
 import { applyTimeReset } from '../time/reset.js';
 import type { StepResult } from '../workflows/journal_writer.js';
-import { applyContinue, restart } from '../workflows/restarts.js';
+import { applyContinue } from '../workflows/restarts.js';
 import { applySignal } from '../workflows/signals.js';
 import { countChildren } from '../workflows/spawns.js';
 import { applyFailure, applyStep } from '../workflows/steps.js';
@@ -35,22 +36,23 @@ import { applyWait } from '../workflows/waits.js';
 import { appendMessages, type StoredSend } from './append.js';
 import { type CommandContext, HALF_SPEED, PARTITION_FORMAT, type StampedCommand, slowestWallMs } from './command.js';
 import { applyAbort } from './control/abort.js';
+import { removeDeadLetters } from './dead_letters.js';
 import { grantLeases, type LeaseGrant } from './grant.js';
 import { LaneGroup } from './lanes/lane_group.js';
-import { type Purged, purgeOnce } from './lanes/purge_matching.js';
+import { type Purged, purgeMatching, purgeOnce } from './lanes/purge_matching.js';
 import type { LeaseGroup } from './lease_group.js';
 import { STEP_MESSAGES_MAX } from './limits.js';
 import type { Partition } from './partition.js';
 import { endWaits } from './pending_waits.js';
 import { purgeGroup } from './purge.js';
 import { replacedError } from './replacements.js';
-import { renewRedriven } from './replays/new_keys.js';
 import { rescheduleMessage } from './reschedule.js';
 import { applyReturn } from './returns.js';
 import { endDueTimers, settleLeases } from './settle.js';
 import { GroupPartitions } from './state.js';
 import { StepBudget } from './step_budget.js';
 import { type Expired, tick } from './tick.js';
+import { groupWithOpenUndos, removablePositions } from './undos/sparing.js';
 
 /** What the proposer receives for each operation of a `PartitionCommand`. A refused command gives a QueueError. */
 export interface PartitionResults {
@@ -87,6 +89,7 @@ export interface PartitionResults {
   readonly replay: number;
   readonly purge: number;
   readonly cancel: number;
+  readonly forced_cancel: number;
   readonly forwarded: number;
   readonly drop_sends: number;
   readonly delete_source: number;
@@ -184,19 +187,20 @@ function applyStamped(
       now.budget?.serve(partition);
       const { features } = paxos_group;
       const run = (): Result => state.change(partition, () => applyToPartition(features, partition, command, now));
+      const bulk = command.replay ?? command.purge ?? command.dead_letters;
+      const runBulk = (): StepCounts => state.change(partition, () => applyToGroup(partition, command, now));
       const change = (
-        command.replay ??
-        command.purge ??
+        bulk ??
         command.reschedule ??
         command.abort ??
         command.signal ??
         command.returns ??
-        command.dead_letters ??
         command.forget_source ??
         command.drop_sends ??
         command
       ).change;
-      return change ? features.changes.of(command.signal !== undefined).applyOnce(change, () => Number(run())) : run();
+      if (change === undefined) return bulk ? runBulk().count : run();
+      return features.changes.of(command.signal !== undefined).applyOnce(change, bulk ? runBulk : () => Number(run()));
     }
     startAtFloor(state.find(queue_uid, queue_id), paxos_group.features.counter_floor);
     return null;
@@ -214,7 +218,7 @@ function applyToPartition(
   command: PartitionCommand,
   now: CommandContext,
 ): Result {
-  const { send, lease, settle, carry, replay, purge, purge_matching, reschedule, dead_letters } = command;
+  const { send, lease, settle, carry, purge_matching, reschedule } = command;
   const state = features.partitions;
   if (command.schedule !== undefined) return applyScheduleCommand(features, partition, command.schedule, now);
   if (send?.schedule !== undefined) return applyScheduledSend(features, partition, send, send.schedule, now);
@@ -222,7 +226,8 @@ function applyToPartition(
   if (command.tick !== undefined) return tick(partition, command.tick, now);
   if (command.share !== undefined) return partition.setShare(command.group_id, command.share);
   if (carry !== undefined) return relocate(partition, carry, now);
-  if (command.cancel !== 0) return cancel(partition, command.cancel, now);
+  if (command.cancel !== 0) return cancel(partition, command.cancel, false, now);
+  if (command.forced_cancel !== 0) return cancel(partition, command.forced_cancel, true, now);
   const { forwarded, drop_sends, ack_with_sends, delete_source, forget_source } = command;
   if (forwarded?.target !== undefined)
     return partition.waiting_sends.removeThrough(forwarded.target, forwarded.through);
@@ -264,34 +269,63 @@ function applyToPartition(
   if (settle?.settlement !== undefined) return settleLeases(group, settle.settlement, settle.jitter_seed, now);
   if (ack_with_sends !== undefined)
     return ackWithSends(partition.waiting_sends, group, ack_with_sends, now, state.hasSpaceAt(now.level));
+  assert(purge_matching !== undefined, 'a partition command has an operation');
+  return purgeOnce(features.changes, partition, partition.laneGroup(command.group_id), purge_matching, now.steps());
+}
+
+/** Applies a replay, a purge or a removal of dead letters. Each may leave out workflows, which only its record counts. */
+function applyToGroup(partition: Partition, command: PartitionCommand, now: CommandContext): StepCounts {
+  const { replay, purge, dead_letters } = command;
+  const group = partition.group(command.group_id);
   if (replay !== undefined) return applyReplay(partition, group, replay, now);
-  if (purge !== undefined) {
-    if (purge.forget_dedup_ids) partition.dedup.clear();
-    const count = purgeGroup(partition, group);
-    partition.control?.purged_delays.sweep(now.steps());
-    partition.shared?.catchUp(now.steps());
-    return count;
-  }
-  if (purge_matching !== undefined) {
-    return purgeOnce(features.changes, partition, partition.laneGroup(command.group_id), purge_matching, now.steps());
-  }
-  assert(dead_letters !== undefined, 'a partition command has an operation');
+  if (purge !== undefined) return applyPurge(partition, group, purge, now);
+  assert(dead_letters !== undefined, 'the command is for a whole group');
   return removeDeadLetters(group, dead_letters, now);
 }
 
-function applyReplay(partition: Partition, group: LeaseGroup, replay: ReplayGroupCommand, now: CommandContext): number {
+function applyReplay(
+  partition: Partition,
+  group: LeaseGroup,
+  replay: ReplayGroupCommand,
+  now: CommandContext,
+): StepCounts {
+  const { only_skipped, renewal } = replay;
   const entered_before = group.ledger.entered.count;
-  const count = group.rewind(partition.positionSince(replay.since_ms), replay.only_skipped, replay.renewal);
+  const from = partition.positionSince(replay.since_ms);
+  const left_out = group instanceof LaneGroup ? group.replay.leftOutFrom(from, only_skipped, renewal).count : 0;
+  const count = group.rewind(from, only_skipped, renewal);
   partition.shared?.catchUp(now.steps());
   const { filter, ledger } = group;
-  if (filter === null) return count;
-  return filter.unexamined.count > 0 ? replay.estimated_count : ledger.entered.count - entered_before;
+  if (filter === null) return { count, left_out };
+  return {
+    count: filter.unexamined.count > 0 ? replay.estimated_count : ledger.entered.count - entered_before,
+    left_out,
+  };
 }
 
-/** The master checks too, but a send may replace the message before its command applies. */
-function cancel(partition: Partition, id: number, { level }: CommandContext): number {
+/**
+ * Applies a purge, normally in one command. If it must spare workflows with open undos, it examines one message after
+ * another, and its `next` says where the following step begins.
+ */
+function applyPurge(partition: Partition, group: LeaseGroup, purge: PurgeCommand, now: CommandContext): StepCounts {
+  if (purge.forget_dedup_ids) partition.dedup.clear();
+  if (!purge.is_forced && group instanceof LaneGroup && removablePositions(group) !== undefined) {
+    const before = partition.end_position;
+    const selection = { all: true, is_forced: false, tenant_hash: 0, key_hash: 0, from: 1, before };
+    return { before, ...purgeMatching(partition, group, selection, now.steps()) };
+  }
+  const count = purgeGroup(partition, group);
+  partition.control?.purged_delays.sweep(now.steps());
+  partition.shared?.catchUp(now.steps());
+  return { count };
+}
+
+/** The master checks for a replacement too, but a send may replace the message before its command applies. */
+function cancel(partition: Partition, id: number, is_forced: boolean, { level }: CommandContext): number {
   const replacement_id = hasFeature(level, 'guarded_cancel') && partition.control?.runningReplacementOf(id);
   if (replacement_id) throw replacedError(partition, replacement_id);
+  const group = is_forced ? undefined : groupWithOpenUndos(partition, id);
+  if (group !== undefined) throw undosPendingError(`the workflow in group "${group.entry.name}"`);
   return Number(partition.cancel(id));
 }
 
@@ -302,36 +336,4 @@ function relocate(partition: Partition, { records }: CarryCommand, now: CommandC
     if (found !== undefined) partition.relocate(found, { position, id, ...now.locate(record) });
   }
   return null;
-}
-
-function removeDeadLetters(
-  group: LeaseGroup,
-  { redrive, ids, positions, before, is_forwarded, from_step_hash, renewal }: DeadLetterCommand,
-  now: CommandContext,
-): number {
-  // The loop adds the dead letters below `before`, so they are left out here.
-  const selected = group.dead.withIds(ids).filter((ref) => ref.position >= before);
-  selected.push(...positions.flatMap((position) => group.dead.get(position) ?? []));
-  const steps = now.steps();
-  steps.take(selected.length);
-  const staying = is_forwarded ? group.control?.lost_letters : undefined;
-  for (const ref of group.dead.from(staying?.passed_before ?? 0)) {
-    if (ref.position >= before || !steps.take()) break;
-    if (staying?.ids.has(ref.id)) staying.passed_before = ref.position + 1;
-    else selected.push(ref);
-  }
-  // Redriven messages of one key keep the order in which they died.
-  selected.sort((one, other) => one.position - other.position);
-  if (is_forwarded) for (const { id } of selected) group.workflows?.forwarded(group, id);
-  if (redrive && group instanceof LaneGroup && hasFeature(now.level, 'complete_returns'))
-    for (const ref of selected) group.outcomes.restoreError(ref, group.reasons.get(ref.position));
-  // The blocking ones go first, because any other redrive continues a replay, which may replace them.
-  const blocking = new Set(selected.filter((ref) => group.placeholderOf(ref) !== undefined));
-  for (const ref of [...blocking, ...selected.filter((each) => !blocking.has(each))])
-    group.removeDeadLetter(ref, redrive, now.wall_ms);
-  // A replay of an ordinary dead letter may be running, and then owns the journal.
-  for (const ref of redrive ? selected : [])
-    if (blocking.has(ref) || !group.unsettled.has(ref.id)) restart(group, ref.id, from_step_hash, now);
-  if (redrive && renewal !== 0) for (const { id } of selected) renewRedriven(group, id, renewal);
-  return selected.length;
 }

@@ -5,6 +5,7 @@ import type { Workflows } from '../workflows/state.js';
 import type { CommandContext } from './command.js';
 import type { GroupControl } from './control/group_control.js';
 import type { JobControl, Retries } from './control/job_control.js';
+import { type StayingLetters, useStayingLetters } from './control/staying_letters.js';
 import type { DelayedMessages } from './delayed_messages.js';
 import type { Delivery } from './delivery.js';
 import type { LeaseReply } from './grant.js';
@@ -19,6 +20,7 @@ import { freeRenewal } from './replays/new_keys.js';
 import { countRedrive, freeRedriveCount, type RedriveCounts } from './replays/redrive_counts.js';
 import type { Renewals } from './replays/renewals.js';
 import type { StepBudget } from './step_budget.js';
+import { hasOpenUndos, type UndoMarks } from './undos/undo_marks.js';
 import { Unsettled } from './unsettled.js';
 
 /** The part of a partition that its groups use. */
@@ -72,6 +74,10 @@ export abstract class LeaseGroup {
   renewals: Renewals | null = null;
   /** Null until a message has been redriven while the queue had `stable_keys`. */
   redrive_counts: RedriveCounts | null = null;
+  /** Null until a workflow has begun a step with an undo. */
+  undo_marks: UndoMarks | null = null;
+  /** Null until the group has had a dead letter that must not move to a `dead_letter_queue`. */
+  staying_letters: StayingLetters | null = null;
   protected readonly source: MessageSource;
 
   constructor(source: MessageSource, entry: GroupEntry, settings: QueueSettings) {
@@ -111,6 +117,11 @@ export abstract class LeaseGroup {
   /** By the wall clock: when the next wait of a workflow ends, or Infinity if none is running. */
   get next_wake_ms(): number {
     return this.unsettled.suspended.first?.due_ms ?? Number.POSITIVE_INFINITY;
+  }
+
+  /** Like `oldest_ms`, among the messages that `retention_ms` can expire. */
+  get oldest_expirable_ms(): number {
+    return this.oldest_ms;
   }
 
   /** When the oldest message that is not settled became ready, or Infinity if there is none. */
@@ -258,6 +269,7 @@ export abstract class LeaseGroup {
     const ref = movedRef(delivery.ref, this.source.newPosition(), wall_ms, delivery.attempts);
     this.dead.append(withKind(ref, this.source.messages.get(delivery.position)?.kind_hash));
     if (reason !== null) this.reasons.append({ ...ref, lane: 0, ...reason });
+    if (hasOpenUndos(this, ref.id)) useStayingLetters(this).positions.add(ref.position);
     this.settle(delivery, 'dead_lettered');
   }
 
@@ -271,7 +283,7 @@ export abstract class LeaseGroup {
   removeDeadLetter(ref: MessageRef, redrive: boolean, wall_ms: number): void {
     this.dead.remove(ref.position);
     this.reasons.remove(ref.position);
-    this.control?.lost_letters?.ids.delete(ref.id);
+    this.staying_letters?.removed(ref);
     if (redrive) this.enterAgain(ref, wall_ms);
     else this.source.control?.deadLetterDropped(ref.id);
     freeRenewal(this.source, this, ref.id);

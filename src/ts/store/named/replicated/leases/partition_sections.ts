@@ -3,10 +3,11 @@
  * in this table, and the partition's own codec stays as it is.
  */
 import { decodeSections, SectionReader, SectionWriter, sectionParts } from '../../../shared/sections.js';
-import { LostLetters } from './control/lost_history.js';
+import { useStayingLetters } from './control/staying_letters.js';
 import type { Partition } from './partition.js';
 import { useRenewals } from './replays/new_keys.js';
 import { useRedriveCounts } from './replays/redrive_counts.js';
+import { useUndoMarks } from './undos/undo_marks.js';
 
 /** The codec of one section. */
 interface PartitionSection {
@@ -48,22 +49,30 @@ const SECTIONS: Readonly<Record<string, PartitionSection>> = {
     encode: ({ control }, writer) => control?.may_have_run.encode(writer),
     decode: (partition, reader) => partition.useControl().may_have_run.decode(reader),
   },
-  lost_letters: {
-    isUsed: ({ shared }) => shared?.groups.some(({ control }) => control?.lost_letters) === true,
+  staying_letters: {
+    isUsed: ({ groups }) => [...groups.values()].some(({ staying_letters }) => staying_letters !== null),
     encode({ groups }, writer) {
-      for (const [group_id, { control }] of groups) {
-        if (!control?.lost_letters) continue;
+      for (const [group_id, { staying_letters }] of groups) {
+        if (staying_letters === null) continue;
         writer.reserve(4);
-        writer.u32(group_id);
-        control.lost_letters.encode(writer);
+        staying_letters.encode(writer.u32(group_id));
       }
     },
     decode(partition, reader) {
-      while (reader.left > 0) {
-        const control = partition.useControl().of(partition.laneGroup(reader.u32()));
-        control.lost_letters = new LostLetters();
-        control.lost_letters.decode(reader);
+      while (reader.left > 0) useStayingLetters(partition.group(reader.u32())).decode(reader);
+    },
+  },
+  undo_marks: {
+    isUsed: ({ groups }) => [...groups.values()].some(({ undo_marks }) => undo_marks?.state_bytes),
+    encode({ groups }, writer) {
+      for (const [group_id, { undo_marks }] of groups) {
+        if (!undo_marks?.state_bytes) continue;
+        writer.reserve(4);
+        undo_marks.encode(writer.u32(group_id));
       }
+    },
+    decode(partition, reader) {
+      while (reader.left > 0) useUndoMarks(partition.group(reader.u32())).decode(reader);
     },
   },
   renewals: {

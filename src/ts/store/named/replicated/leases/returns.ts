@@ -15,9 +15,12 @@ import type { Partition } from './partition.js';
 import { renewalOf, renewRedriven, useRenewals } from './replays/new_keys.js';
 import { replaysStably } from './replays/replayed.js';
 import { statusesOf, statusOf } from './status.js';
+import { groupWithOpenUndos } from './undos/sparing.js';
 
 /** The reference of a message that still waits in a group, and that no group has yet to settle or may have acknowledged. */
 export function returnableRef(partition: Partition, id: number, now: Times): MessageRef | undefined {
+  // A workflow of the dead-letter queue has taken it, and would lose its undos.
+  if (groupWithOpenUndos(partition, id) !== undefined) return undefined;
   let waiting: MessageRef | undefined;
   for (const { status } of statusesOf(partition, id, now)) {
     if (status.state === 'in_flight' || status.outcome === 'acknowledged' || status.outcome === 'unknown')

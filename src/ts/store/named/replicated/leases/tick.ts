@@ -66,7 +66,7 @@ export function hasExpiredData(partition: Partition, now: Times): boolean {
   if (hasOldHistory(partition, now.wall_ms)) return true;
   if (settings.retention_ms === 0) return false;
   const times =
-    groups.size === 0 ? [messages.first?.time_ms] : Array.from(groups.values(), ({ oldest_ms }) => oldest_ms);
+    groups.size === 0 ? [messages.first?.time_ms] : Array.from(groups.values(), (group) => group.oldest_expirable_ms);
   return times.some((time_ms) => time_ms !== undefined && time_ms <= expiredThrough(partition, now));
 }
 

@@ -11,7 +11,7 @@ import type { MessageRef, RecordLocation } from '../message_ref.js';
 import type { Details } from '../outcomes.js';
 import type { Partition } from '../partition.js';
 import { LOCATION, locationOf, NO_RECORD, RowTable } from '../row_table.js';
-import { addLostLetter, hasLostHistory, type LostLetters } from './lost_history.js';
+import { addLostLetter, hasLostHistory } from './lost_history.js';
 
 /**
  * The key is the message's id, and the record is the reason. No handler can catch an abort that `is_forced`. One that
@@ -35,8 +35,6 @@ export class GroupControl {
   readonly replayed = new PositionSet();
   /** With `keep_results`: the times of each message's last attempt. */
   readonly times = new RowTable(TIMES);
-  /** Null until the group has had a dead letter `history_lost`. It has a snapshot section of its own. */
-  lost_letters: LostLetters | null = null;
   /** The ids of the aborted messages that are still delayed. It is derived when it is first needed, and not replicated. */
   #aborted_delays: Set<number> | null = null;
   readonly #partition: Partition;
@@ -49,7 +47,7 @@ export class GroupControl {
 
   /** The size with which this state counts against `STATE_BYTES_MAX`. */
   get state_bytes(): number {
-    const set_bytes = this.aborted.bytes + this.gaps.bytes + this.replayed.bytes + (this.lost_letters?.ids.bytes ?? 0);
+    const set_bytes = this.aborted.bytes + this.gaps.bytes + this.replayed.bytes;
     return this.aborts.state_bytes + this.times.state_bytes + set_bytes;
   }
 

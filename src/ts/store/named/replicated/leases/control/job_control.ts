@@ -185,8 +185,10 @@ export class JobControl {
     return is_new;
   }
 
-  /** Extends the aborts of a message to a redriven reference, which replays deliver once the original is gone. */
-  redriven({ id, position }: MessageRef): void {
+  /** Extends the aborts and marks of a message to a redriven reference, which replays deliver once the original is gone. */
+  redriven(ref: MessageRef): void {
+    const { id, position } = ref;
+    for (const { undo_marks } of this.#groups) undo_marks?.redriven(ref);
     // A restore may have taken back the lease after which the message went to the dead-letter queue.
     this.unique.leased(id);
     this.earlier.open(id);
@@ -216,7 +218,8 @@ export class JobControl {
     this.replaced.delete(position);
     this.workflows?.history.positions.delete(position);
     this.aborted.delete(position);
-    for (const { control } of this.#groups) {
+    for (const { control, undo_marks } of this.#groups) {
+      undo_marks?.removed(position);
       control?.aborted.delete(position);
       control?.gaps.delete(position);
       control?.replayed.delete(position);

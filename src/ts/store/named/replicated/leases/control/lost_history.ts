@@ -3,40 +3,15 @@
  * no journal says what is left to undo. It therefore ends as the dead letter `history_lost` instead of as aborted.
  */
 import { StepKind } from '../../../../../protocol/queues/workflows.js';
-import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
-import { PositionSet } from '../collections/position_set.js';
 import type { LaneGroup } from '../lanes/lane_group.js';
 import type { LeaseGroup } from '../lease_group.js';
 import { type MessageRef, movedRef, withKind } from '../message_ref.js';
 import { NO_DETAILS } from '../outcomes.js';
 import type { Partition } from '../partition.js';
+import { useStayingLetters } from './staying_letters.js';
 
 /** A wait for children is left out, because the lost cluster may have finished those children, and then their parent. */
 const WAITS_FOR_TIME_OR_SIGNAL: readonly number[] = [StepKind.sleep, StepKind.signal, StepKind.any_signal];
-
-/**
- * A group's dead letters `history_lost`. They stay out of the `dead_letter_queue`, whose workers would take a cancelled
- * message for a failed one, and compensate for it.
- */
-export class LostLetters {
-  /** The ids of their messages, each of which has no other dead letter in the group. */
-  readonly ids = new PositionSet();
-  /** The forwarder has passed the dead letters below this position, so it need not examine them again. */
-  passed_before = 0;
-
-  /** Writes `passed_before u64` and the ids. */
-  encode(writer: SectionWriter): void {
-    writer.reserve(8);
-    writer.u64(this.passed_before);
-    this.ids.encode(writer);
-  }
-
-  /** Fills an empty state. Throws LOG_CORRUPT. */
-  decode(reader: SectionReader): void {
-    this.passed_before = reader.u64();
-    this.ids.decode(reader);
-  }
-}
 
 /** Whether an abort ends a message as `history_lost`. Without `stable_keys`, a mark serves only the deduplication. */
 export function hasLostHistory(partition: Partition, id: number): boolean {
@@ -45,17 +20,7 @@ export function hasLostHistory(partition: Partition, id: number): boolean {
 
 /** Whether a group's dead letter of a message is one with `history_lost`. */
 export function isLostLetter(group: LeaseGroup | undefined, id: number): boolean {
-  return group?.control?.lost_letters?.ids.has(id) === true;
-}
-
-/** The number of a group's dead letters `history_lost`. */
-export function lostLetterCount({ control }: LeaseGroup): number {
-  return control?.lost_letters?.ids.count ?? 0;
-}
-
-/** Whether a group has dead letters that a `dead_letter_queue` would take. */
-export function hasLettersToMove(group: LeaseGroup): boolean {
-  return group.dead.count > lostLetterCount(group);
+  return group?.staying_letters?.lost_ids.has(id) === true;
 }
 
 /**
@@ -101,13 +66,13 @@ export function withKnownHistory<Result>({ control }: Partition, id: number, abo
 /** Turns a message that an abort has just discarded into the dead letter `history_lost`. */
 export function addLostLetter(partition: Partition, group: LaneGroup, ref: MessageRef, attempts: number): void {
   const { wall_ms } = partition;
-  const control = partition.useControl().of(group);
   for (const earlier of group.dead.withId(ref.id)) group.removeDeadLetter(earlier, false, wall_ms);
   group.dead.append(withKind(movedRef(ref, partition.newPosition(), wall_ms, attempts), ref.kind_hash));
   // Like any dead letter, it must not be replaced by a later send.
   partition.useControl().unique.leased(ref.id);
-  control.lost_letters ??= new LostLetters();
-  control.lost_letters.ids.add(ref.id);
+  const staying = useStayingLetters(group);
+  staying.positions.add(group.dead.last_position);
+  staying.lost_ids.add(ref.id);
   group.ledger.outcomes.discarded -= 1;
   group.ledger.outcomes.dead_lettered += 1;
   group.outcomes.summarize({ ...ref, attempts }, 'dead_lettered', NO_DETAILS);

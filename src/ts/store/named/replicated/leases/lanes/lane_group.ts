@@ -57,6 +57,7 @@ import { type MessageRef, type MessageRun, MessageSum } from '../message_ref.js'
 import { type Relocatable, TableId } from '../message_table.js';
 import { type Details, NO_DETAILS, Outcomes } from '../outcomes.js';
 import type { StepBudget } from '../step_budget.js';
+import { removablePositions } from '../undos/sparing.js';
 import { Unsettled } from '../unsettled.js';
 import { Backlog } from './backlog.js';
 import { Endings } from './endings.js';
@@ -121,12 +122,18 @@ export class LaneGroup extends LeaseGroup {
       (this.ends?.state_bytes ?? 0) +
       (this.renewals?.state_bytes ?? 0) +
       (this.redrive_counts?.state_bytes ?? 0) +
+      (this.undo_marks?.state_bytes ?? 0) +
+      (this.staying_letters?.state_bytes ?? 0) +
       (this.filter?.unexamined.bytes ?? 0)
     );
   }
 
   get oldest_ms(): number {
     return this.#oldest()?.time_ms ?? NONE;
+  }
+
+  override get oldest_expirable_ms(): number {
+    return this.#oldest(removablePositions(this))?.time_ms ?? NONE;
   }
 
   /** When the messages have ended. It is null until a time has to be recorded (endings.ts). */
@@ -229,8 +236,8 @@ export class LaneGroup extends LeaseGroup {
     return this.source.messages.sumOf(this.waiting, RECONCILED_READS_MAX) ?? this.#backlog.sum;
   }
 
-  #oldest(): MessageRef | undefined {
-    const position = Math.min(this.waiting.first, this.taken.first);
+  #oldest(among?: PositionSet): MessageRef | undefined {
+    const position = among?.first ?? Math.min(this.waiting.first, this.taken.first);
     return position === NONE ? undefined : this.#shared.at(position);
   }
 
@@ -318,11 +325,14 @@ export class LaneGroup extends LeaseGroup {
     this.#backlog.remove(ref);
   }
 
-  /** Discards the oldest messages, up to `through_ms`. That includes those in flight, whose leases it ends. */
+  /** Discards the oldest messages without open undos, up to `through_ms`. It ends the leases of those in flight. */
   expire(through_ms: number, steps: StepBudget): number {
+    const removable = removablePositions(this);
     for (let count = 0; ; count += 1) {
-      const ref = this.#oldest();
+      const ref = this.#oldest(removable);
       if (ref === undefined || ref.time_ms > through_ms || !steps.take()) return count;
+      // An earlier message of its key may stay.
+      if (removable?.delete(ref.position)) this.source.useControl().of(this).gaps.add(ref.position);
       this.discard(ref, 'expired');
     }
   }

@@ -55,6 +55,7 @@ export class Redrives {
     const group = this.#group;
     group.dead.remove(dead.position);
     group.reasons.remove(dead.position);
+    group.staying_letters?.removed(dead);
     const ref = { ...this.#shared.at(placeholder.position), attempts: 0 };
     group.ledger.entered.add(ref);
     this.#reopen(ref, () => group.unsettled.fillPlaceholder(placeholder, ref));

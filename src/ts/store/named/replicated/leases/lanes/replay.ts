@@ -60,11 +60,19 @@ export class Replay {
   }
 
   /** The messages that a replay from a position adds to the backlog, if they pass the filter. */
-  positionsFrom(position: number, only_skipped: boolean): PositionSet {
+  positionsFrom(position: number, only_skipped: boolean, renewal = 0): PositionSet {
     const positions = this.#replayable(position).deleteAll(this.#backlog.positions);
+    positions.deleteAll(this.leftOutFrom(position, only_skipped, renewal));
     const { skipped } = this.#group.outcomes.bulk;
     if (only_skipped) positions.deleteAll(new PositionSet().addAll(positions).deleteAll(skipped));
     return positions;
+  }
+
+  /** The workflows that a replay leaves out, because a provider would skip the actions that their undos have reversed. */
+  leftOutFrom(position: number, only_skipped: boolean, renewal: number): PositionSet {
+    const marked = this.#group.undo_marks?.blocking_replay.positions;
+    if (!marked?.count || only_skipped || renewal !== 0) return new PositionSet();
+    return marked.without(marked.without(this.#replayable(position)));
   }
 
   /**
@@ -73,11 +81,13 @@ export class Replay {
    */
   rewind(position: number, only_skipped: boolean, renewal: number): number {
     const group = this.#group;
-    const replayed = this.positionsFrom(position, only_skipped);
+    const replayed = this.positionsFrom(position, only_skipped, renewal);
     // New keys are also for the messages that are in the backlog already, as after a replay that lacked the option.
     const restarted = renewal === 0 || only_skipped ? replayed : this.#replayable(position);
     if (restarted.count === 0) return 0;
     planRenewal(group, restarted, renewal);
+    const left_out = this.leftOutFrom(position, only_skipped, renewal);
+    if (left_out.count > 0) this.#source.useControl().of(group).gaps.addAll(left_out);
     // Finished messages may lie between the skipped ones and the backlog, so the group needs its own chains.
     if (only_skipped) group.filter ??= new KindFilter(this.#source, group);
     if (group.workflows !== null) this.#source.control?.of(group).replayed.addAll(restarted);

@@ -1,0 +1,230 @@
+/** Drops, cancels, purges, replays, the expiry and the `dead_letter_queue` leave out workflows because of their undos. */
+import test, { type ExecutionContext } from 'ava';
+import { parseMessageId } from '../../../../src/ts/protocol/queues/ids.js';
+import { INSTANCE_STEPS_MAX } from '../../../../src/ts/store/named/replicated/leases/limits.js';
+import { markUndos } from '../../../../src/ts/store/named/replicated/leases/undos/undo_marks.js';
+import {
+  type DeadLetterRemoval,
+  removeDeadLetters,
+} from '../../../../src/ts/store_client/queues/admin/dead_letter_removal.js';
+import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
+import type { CallOptions } from '../../../../src/ts/store_client/queues/connection/connection.js';
+import type { UndoOptions } from '../../../../src/ts/store_client/queues/connection/each_partition.js';
+import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sending/sender.js';
+import { like } from '../../../support/like.js';
+import { message, sendAll } from '../fixture.js';
+import { HOUR_MS, startWorkflows } from './fixture.js';
+
+type Options = CallOptions & UndoOptions;
+
+async function startOrders(t: ExecutionContext, settings: NewQueueSettings = {}) {
+  const world = await startWorkflows(t, { stable_keys: true, ...settings });
+  const { client, run, store, begin, clock } = world;
+  const queue = await run(client.catalog.getQueue('orders'));
+  /** Resolves to the count of a change, and to the number of workflows that it has left out. */
+  const counted = async (change: (options: Options) => Promise<number>, options: Options = {}) => {
+    let left_out = 0;
+    const onLeftOut = (count: number): void => {
+      left_out += count;
+    };
+    return [await run(change({ onLeftOut, ...options })), left_out];
+  };
+  type Order = Awaited<ReturnType<typeof begin>>;
+  const charge = async (order: Order): Promise<Order> => {
+    await order.record('charge');
+    const partition = store.partition('orders');
+    const id = parseMessageId(queue, order.id)?.id ?? 0;
+    markUndos(partition, partition.group(1), id, { has_open_undos: true, blocks_replay: true });
+    return order;
+  };
+  return {
+    ...world,
+    charge,
+    /** Sends an order, and runs a step with an undo. */
+    charged: async (fields?: OutgoingMessage) => charge(await begin(fields)),
+    /** Begins a change that a test can repeat. */
+    newChange: () => ({
+      change: {
+        id: 'change-1',
+        began_ms: clock.monotonic_ms(),
+        until_ms: clock.monotonic_ms() + 60_000,
+        is_repeated: false,
+      },
+    }),
+    counts: async () => (await run(client.admin.stats('orders'))).groups[0],
+    purge: (options?: Options) => counted((all) => client.admin.purge('orders', 'default', all), options),
+    purgeKey: (key: string, options?: Options) =>
+      counted((all) => client.admin.purgeMatching('orders', 'default', { key }, all), options),
+    replay: (new_keys = false, options?: Options) =>
+      counted((all) => client.admin.replay('orders', 'default', 0, all, { new_keys }), options),
+    remove: (removal: DeadLetterRemoval, options?: Options) =>
+      counted((all) => removeDeadLetters(client, 'orders', removal, all), options),
+  };
+}
+
+const idsOf = (messages: readonly { readonly id: string }[]): string[] => messages.map(({ id }) => id);
+
+test('a purge leaves the workflows with open undos and their leases, unless it is forced', async (t) => {
+  const { charged, begin, send, purge, counts, restart } = await startOrders(t);
+  const [running, waiting] = [await charged(), await charged()];
+  await waiting.wait('packed', 'signal');
+  await begin();
+  await send();
+  await send({ delay_ms: HOUR_MS });
+  restart();
+  t.deepEqual(await purge(), [3, 2]);
+  like(t, await counts(), { ready: 0, in_flight: 1, delayed: 1, discarded: 3 });
+  t.is(await running.record('reserve'), '1');
+  t.deepEqual(await purge({ force: true }), [2, 0]);
+  like(t, await counts(), { in_flight: 0, delayed: 0 });
+});
+
+test('a long purge takes several steps, and its repetition has the same counts and spares later messages', async (t) => {
+  const { charged, send, client, run, purge, counts, newChange, poll } = await startOrders(t);
+  await charged();
+  const batch = Array.from({ length: 1_000 }, () => message('order'));
+  const count = Math.ceil(INSTANCE_STEPS_MAX / 1_000 + 1) * 1_000;
+  for (let sent = 0; sent < count; sent += 1_000) await run(sendAll(client, 'orders', ...batch));
+  const change = newChange();
+  t.deepEqual(await purge(change), [count, 1]);
+  const later = await send();
+  t.deepEqual(await purge(change), [count, 1]);
+  like(t, await counts(), { ready: 1, in_flight: 1 });
+  t.deepEqual(idsOf(await poll()), [later]);
+});
+
+for (const removal of ['purge', 'purge of the key', 'expiry']) {
+  test(`the ${removal} removes the messages behind a redriven workflow, which keeps its place in its key`, async (t) => {
+    const world = await startOrders(t);
+    const { charged, send, redrive, purge, purgeKey, poll, next, client, run, clock, restart, counts } = world;
+    await run(client.catalog.putGroup('orders', 'mail', {}));
+    const order = await charged({ key: 'ada' });
+    await order.nack({ dead: true });
+    await redrive();
+    await send({ key: 'ada' });
+    await send({ key: 'ada' });
+    if (removal === 'expiry') {
+      await run(client.catalog.updateQueue('orders', { retention_ms: HOUR_MS }));
+      await clock.advance(2 * HOUR_MS);
+    } else t.deepEqual(await (removal === 'purge' ? purge() : purgeKey('ada')), [2, 1]);
+    like(t, await counts(), { ready: 1 });
+    restart();
+    const later = await send({ key: 'ada' });
+    const again = await next();
+    t.is(again.id, order.id);
+    t.deepEqual(await poll(), []);
+    await again.ack();
+    t.deepEqual(idsOf(await poll()), [later]);
+  });
+}
+
+test('a forced purge of a key removes its workflow', async (t) => {
+  const { charged, purgeKey } = await startOrders(t);
+  await charged({ key: 'ada' });
+  t.deepEqual(await purgeKey('ada', { force: true }), [1, 0]);
+});
+
+test('a workflow that has outlived retention_ms causes no ticks', async (t) => {
+  const { charged, client, run, clock, store, counts } = await startOrders(t);
+  await (await charged()).wait('packed', 'signal');
+  await run(client.catalog.updateQueue('orders', { retention_ms: 60_000 }));
+  await clock.advance(HOUR_MS);
+  const { wall_ms } = store.partition('orders');
+  await clock.advance(60_000);
+  t.is(store.partition('orders').wall_ms, wall_ms);
+  like(t, await counts(), { delayed: 1, expired: 0 });
+});
+
+test('a cancel of a workflow with open undos fails, unless it is forced', async (t) => {
+  const { charged, client, run, counts } = await startOrders(t);
+  const [running, dead] = [await charged(), await charged()];
+  await dead.nack({ dead: true });
+  for (const { id } of [running, dead]) {
+    await t.throwsAsync(run(client.admin.cancelMessage('orders', id)), { message: /"default" has undos pending/ });
+    await run(client.admin.cancelMessage('orders', id, { force: true }));
+  }
+  like(t, await counts(), { in_flight: 0, dead: 0 });
+});
+
+for (const by of ['all', 'ids', 'reason']) {
+  test(`a drop by ${by} leaves and counts the dead letters with open undos, unless it is forced`, async (t) => {
+    const { charged, begin, remove, counts, newChange } = await startOrders(t);
+    const orders = [await charged(), await begin(), await charged(), await begin(), await begin()];
+    for (const order of orders) await order.nack({ dead: true, reason: 'carrier down' });
+    const drop = {
+      action: 'drop',
+      ...(by === 'ids' && { ids: idsOf(orders) }),
+      ...(by === 'reason' && { reason: 'down' }),
+    } as const;
+    const change = newChange();
+    for (const _ of ['first', 'repeated']) t.deepEqual(await remove(drop, change), [3, 2]);
+    like(t, await counts(), { dead: 2 });
+    t.deepEqual(await remove(drop, { force: true }), [2, 0]);
+  });
+}
+
+test('a drop of all dead letters counts each one that stays once, however many steps it takes', async (t) => {
+  const { charged, client, run, poll, remove } = await startOrders(t);
+  await (await charged()).nack({ dead: true });
+  const batch = Array.from({ length: 1_000 }, () => message('order'));
+  let count = 0;
+  while (count <= INSTANCE_STEPS_MAX) {
+    await run(sendAll(client, 'orders', ...batch));
+    const receipts = (await poll()).map(({ receipt }) => receipt);
+    await run(client.leases.nack('orders', receipts, { dead: true }));
+    count += receipts.length;
+  }
+  t.deepEqual(await remove({ action: 'drop' }), [count, 1]);
+});
+
+for (const strict_order of [false, true]) {
+  test(`a redrive finds a ${strict_order ? 'blocking' : 'plain'} letter that its undos keep out of the dead_letter_queue`, async (t) => {
+    const world = await startOrders(t, { strict_order });
+    const { charged, begin, clock, restart, poll, remove, counts, store, client, run } = world;
+    const orders = [await begin(), await charged({ key: 'ada' }), await begin()];
+    for (const order of orders) await order.nack({ dead: true });
+    // A restore gives the dead letters new positions.
+    store.backUp()();
+    await clock.advance(5_000);
+    await run(client.catalog.updateQueue('orders', { strict_order: false, dead_letter_queue: 'parts' }));
+    await clock.advance(5_000);
+    restart();
+    like(t, await counts(), { dead: 1, staying_dead: 1 });
+    t.deepEqual(await remove({ action: 'redrive' }), [3, 0]);
+    t.deepEqual(idsOf(await poll()).sort(), idsOf(orders).sort());
+    like(t, await counts(), { dead: 0, staying_dead: 0 });
+  });
+}
+
+test('a replay leaves out and counts the running and dead workflows with undos', async (t) => {
+  const { charged, begin, replay, poll, counts, newChange, restart, clock } = await startOrders(t);
+  const done = await begin();
+  await done.ack();
+  const running = await charged();
+  // A message that was delayed has another position than its id.
+  await (await charged({ delay_ms: 1_000 })).nack({ dead: true });
+  await clock.advance(5_000);
+  restart();
+  const change = newChange();
+  for (const _ of ['first', 'repeated']) t.deepEqual(await replay(false, change), [1, 2]);
+  t.deepEqual(idsOf(await poll()), [done.id]);
+  like(t, await counts(), { dead: 1 });
+  t.is(await running.record('reserve'), '1');
+  t.deepEqual(await replay(true), [3, 0]);
+});
+
+test('a replay keeps the order of a key around a workflow that it leaves out', async (t) => {
+  const { charged, begin, replay, poll, next, client, run } = await startOrders(t);
+  await run(client.catalog.putGroup('orders', 'mail', {}));
+  const first = await begin({ key: 'ada' });
+  await first.ack();
+  await (await charged({ key: 'ada' })).nack({ dead: true });
+  const last = await begin({ key: 'ada' });
+  await last.ack();
+  t.deepEqual(await replay(), [2, 1]);
+  const again = await next();
+  t.is(again.id, first.id);
+  t.deepEqual(await poll(), []);
+  await again.ack();
+  t.deepEqual(idsOf(await poll()), [last.id]);
+});
