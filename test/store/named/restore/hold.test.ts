@@ -7,6 +7,7 @@ import { targetOf } from '../../../../src/ts/store/named/context.js';
 import { MASTER_LIMITS } from '../../../../src/ts/store/named/master/limits.js';
 import { NamedQueues } from '../../../../src/ts/store/named/named_queues.js';
 import { encodeEndRestoreHold } from '../../../../src/ts/store/named/replicated/last_restore.js';
+import { markMayHaveRun } from '../../../../src/ts/store/named/replicated/leases/control/lost_history.js';
 import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
 import { like } from '../../../support/like.js';
 import { startVirtual } from '../../../support/virtual_store.js';
@@ -239,6 +240,30 @@ test('a held cluster lists the unfinished workflows that have run, in pages', as
     ...parents.map(({ id }) => ({ queue: 'orders', group: 'default', id })),
     { queue: 'parts', group: 'default', id: child.id },
   ];
-  t.deepEqual(await run(client.restore.workflows(state, 10)), { count: 4, workflows });
-  t.deepEqual(await run(client.restore.workflows(state, 2)), { count: 4, workflows: workflows.slice(0, 2) });
+  t.deepEqual(await run(client.restore.workflows(state, { limit: 10 })), { count: 4, workflows });
+  t.deepEqual(await run(client.restore.workflows(state, { limit: 2 })), { count: 4, workflows: workflows.slice(0, 2) });
+});
+
+test('a held cluster lists dead workflows too, and separately the messages that may have begun', async (t) => {
+  const { cluster, clock, store, client, run, begin, send } = await startWorkflows(t, { stable_keys: true });
+  const [dead, dead_without_steps, finished] = [await begin(), await begin(), await begin()];
+  await dead.record('charge');
+  await dead.nack({ dead: true });
+  await dead_without_steps.nack({ dead: true });
+  await finished.ack();
+  const waiting = [await send(), await send()];
+  await send({ delay_ms: MINUTE_MS });
+  await run(sendAll(client, 'parts', message('without stable keys')));
+  for (const { state } of cluster.stores) for (const each of state.values()) markMayHaveRun(each, clock.wall_ms());
+  store.checkpoint();
+  const limits = { ...MASTER_LIMITS, restored_journals_max: 2 };
+  cluster.createQueues = (_store, options) => new NamedQueues({ limits, ...options });
+  hold(cluster.stores);
+  await send();
+
+  const state = await run(client.restore.state());
+  const list = async (without_steps: boolean): Promise<string[]> =>
+    (await run(client.restore.workflows(state, { limit: 10, without_steps }))).workflows.map(({ id }) => id);
+  t.deepEqual(await list(false), [dead.id]);
+  t.deepEqual(await list(true), [dead_without_steps.id, ...waiting]);
 });

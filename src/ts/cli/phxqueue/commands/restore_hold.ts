@@ -13,7 +13,7 @@ import { print, printable, printError, printResult, printTable, withProgress } f
 /** The default of `--wait`. */
 export const WAIT_DEFAULT_MS = 60_000;
 const POLL_MS = 100;
-/** The most workflows that are printed without `--json`. */
+/** The most rows of a list that are printed without `--json`. */
 const PRINTED_WORKFLOWS_MAX = 50;
 
 /** The flags that concern the restore hold. */
@@ -30,7 +30,14 @@ interface Outcome {
   readonly relays: readonly Relay[];
   readonly workflow_count: number;
   readonly workflows: RestoredWorkflows['workflows'];
+  /** The messages that have no steps, but may have begun in the lost time. */
+  readonly message_count: number;
+  readonly messages: RestoredWorkflows['workflows'];
 }
+
+type Lists = Omit<Outcome, 'status' | 'relays'>;
+
+const EMPTY_LISTS: Lists = { workflow_count: 0, workflows: [], message_count: 0, messages: [] };
 
 /** Returns the option with which a restore or a recovery holds the cluster. */
 export function restoreHoldOption(): Option {
@@ -66,7 +73,7 @@ async function waitAndResume(
   let awaited_incarnation: string | undefined;
   for (; ; await sleep(POLL_MS)) {
     const { incarnation, held, relays } = await api.request<Relays>('GET', '/v1/relays');
-    if (!held) return { status: 'not_held', relays, workflow_count: 0, workflows: [] };
+    if (!held) return { status: 'not_held', relays, ...EMPTY_LISTS };
     awaited_incarnation ??= incarnation;
     if (incarnation !== awaited_incarnation)
       throw new Error('the cluster was restored again while this command waited, and is still held');
@@ -77,15 +84,14 @@ async function waitAndResume(
       continue;
     }
     // The workflows begin to finish as soon as the restore hold ends.
-    const path = `/v1/backup/workflows?limit=${RESTORED_WORKFLOWS_MAX}`;
-    const { count: workflow_count, workflows } = await api.request<RestoredWorkflows>('GET', path);
-    if (dryRun || (behind.length > 0 && !force)) return { status: 'held', relays, workflow_count, workflows };
+    const lists = await readLists(api);
+    if (dryRun || (behind.length > 0 && !force)) return { status: 'held', relays, ...lists };
     try {
       await api.request('POST', '/v1/backup/resume', {
         body: { incarnation, force: force && is_time_up },
         repeatable: true,
       });
-      return { status: 'resumed', relays, workflow_count, workflows };
+      return { status: 'resumed', relays, ...lists };
     } catch (error) {
       // A further relay has reported, or a new master waits for the next reports.
       if (is_time_up || !(error instanceof PhxQueueError && error.code === 'conflict')) throw error;
@@ -93,29 +99,42 @@ async function waitAndResume(
   }
 }
 
-function printOutcome({ status, relays, workflow_count, workflows }: Outcome, { dryRun }: ResumeClusterOptions): void {
+async function readLists(api: Api): Promise<Lists> {
+  const path = `/v1/backup/workflows?limit=${RESTORED_WORKFLOWS_MAX}`;
+  const { count: workflow_count, workflows } = await api.request<RestoredWorkflows>('GET', path);
+  const others = await api.request<RestoredWorkflows>('GET', `${path}&without_steps=true`);
+  return { workflow_count, workflows, message_count: others.count, messages: others.workflows };
+}
+
+function printOutcome({ status, relays, ...lists }: Outcome, { dryRun }: ResumeClusterOptions): void {
   if (status === 'not_held') {
     print('The cluster is not held, so nothing has changed. To undo --paused, pass the paused.json of the restore.');
     return;
   }
   if (relays.length === 0) print('The cluster knows no relay.');
   for (const relay of relays) printRelay(relay);
-  if (workflow_count > 0) {
-    print(`\n${formatCount(workflow_count, 'workflow')} may have run steps that the restored cluster does not know:`);
-    const printed = workflows.slice(0, PRINTED_WORKFLOWS_MAX);
-    printTable(
-      ['QUEUE', 'GROUP', 'MESSAGE'],
-      printed.map(({ queue, group, id }) => [queue, group, id]),
-      3,
-    );
-    const left_out = workflow_count - printed.length;
-    if (left_out > 0) print(`${left_out} more are not shown. --json lists up to ${RESTORED_WORKFLOWS_MAX}.`);
-    print('An abort of the lost time is repeated only if it came from an outbox.\n');
-  }
+  const { workflow_count, workflows, message_count, messages } = lists;
+  printList('workflow', 'may have run steps that the restored cluster does not know', workflow_count, workflows);
+  printList('message', 'without steps may have begun in the lost time', message_count, messages);
+  if (workflow_count + message_count > 0)
+    print('\nAn abort of the lost time is repeated only if it came from an outbox.');
   if (dryRun && relays.some(({ state }) => state !== 'caught_up'))
     print('More workflows may be listed once every relay has caught up.');
   if (status === 'resumed') print('Resumed the cluster.');
   else if (dryRun) print('This was a dry run: the cluster is still held.');
+}
+
+function printList(noun: string, predicate: string, count: number, listed: Lists['workflows']): void {
+  if (count === 0) return;
+  print(`\n${formatCount(count, noun)} ${predicate}:`);
+  const printed = listed.slice(0, PRINTED_WORKFLOWS_MAX);
+  printTable(
+    ['QUEUE', 'GROUP', 'MESSAGE'],
+    printed.map(({ queue, group, id }) => [queue, group, id]),
+    3,
+  );
+  const left_out = count - printed.length;
+  if (left_out > 0) print(`${left_out} more are not shown. --json lists up to ${RESTORED_WORKFLOWS_MAX}.`);
 }
 
 function printRelay({ id, name, state, last_seen_at, problems }: Relay): void {

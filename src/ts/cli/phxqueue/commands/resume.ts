@@ -29,7 +29,7 @@ export function register(program: Command): void {
     summary: 'Resume a cluster that a restore or a recovery has held, or the pushes and schedules that it has paused.',
     details: `Without a file, the command ends --hold. It first waits until every relay that the cluster knows has sent
       its rows again, and exits with 1 if one is missing or blocked. It lists the workflows that may have run in the lost
-      time.
+      time, and the other messages with stable keys that may have begun then.
 
       With files, it undoes --paused. What was already paused in the backup stays paused. With several stores, pass the
       file of one node of each store. A restore with both flags needs both forms. Repeat the command if it fails.`,

@@ -24,14 +24,22 @@ const listRestoredWorkflows = route({
   method: 'GET',
   url: '/v1/backup/workflows',
   name: 'listRestoredWorkflows',
-  summary: 'List the unfinished workflows of a held cluster that the lost cluster may have continued',
+  summary: 'List the workflows of a held cluster that the lost cluster may have continued',
   access: { right: 'admin', on_queue: false },
   query: Type.Object({
     limit: Type.Optional(Type.Integer({ minimum: 0, maximum: RESTORED_WORKFLOWS_MAX, default: WORKFLOWS_DEFAULT })),
+    without_steps: Type.Optional(
+      Type.Boolean({
+        default: false,
+        description:
+          'List instead the messages with stable keys that have no steps, but may have begun in the lost time.',
+      }),
+    ),
   }),
   replies: { 200: RestoredWorkflows },
-  async handle({ client, exchange: { signal }, query: { limit = WORKFLOWS_DEFAULT } }): Promise<RestoredWorkflows> {
-    return client.restore.workflows(await client.restore.state({ signal }), limit, { signal });
+  async handle({ client, exchange: { signal }, query }): Promise<RestoredWorkflows> {
+    const { limit = WORKFLOWS_DEFAULT, without_steps } = query;
+    return client.restore.workflows(await client.restore.state({ signal }), { limit, without_steps }, { signal });
   },
 });
 

@@ -24,7 +24,7 @@ export const MASTER_LIMITS = {
   listed_waits_max: 1_000,
   /** The stored outcomes that one page of children examines. */
   scanned_children_max: 100_000,
-  /** The journals that one page of the workflows of a restored cluster examines. */
+  /** The messages that one page of the workflows of a restored cluster examines. */
   restored_journals_max: 10_000,
   /** The children that one check names. */
   checked_children_max: 5_000,

@@ -67,10 +67,13 @@ export class RestoreClient {
     }
   }
 
-  /** Counts the workflows of the held stores that may have run in the lost time, and lists the first `limit`. */
+  /**
+   * Counts the workflows of the held stores that may have run in the lost time, and lists the first `limit`. With
+   * `without_steps`, it does so for the messages that may have begun then.
+   */
   async workflows(
     { stores_with_restore_hold }: ClusterRestore,
-    limit: number,
+    { limit, without_steps }: { readonly limit: number; readonly without_steps?: boolean | undefined },
     options: CallOptions = {},
   ): Promise<{ count: number; workflows: RestoredWorkflow[] }> {
     const found = { count: 0, workflows: [] as RestoredWorkflow[] };
@@ -79,7 +82,7 @@ export class RestoreClient {
         const target = paxosGroupTarget(store_id, paxos_group);
         let from: JournalPlace | undefined;
         do {
-          const request = { from, limit: limit - found.workflows.length };
+          const request = { from, without_steps, limit: limit - found.workflows.length };
           const page = await this.#connection.callAddress('ListRestoredWorkflows', target, request, options);
           found.count += page.count;
           found.workflows.push(...page.workflows);

@@ -1,4 +1,4 @@
-/** Finds the workflows that the lost cluster may have continued beyond their restored journals. */
+/** Finds the workflows that the lost cluster may have continued beyond their restored journals, or begun. */
 import type {
   Init,
   JournalPlace,
@@ -13,23 +13,28 @@ import { isUnfinished } from '../../replicated/leases/unfinished.js';
 
 const START: JournalPlace = { queue_uid: 0, queue_id: 0, group_id: 0, id: 0 };
 
-/** Examines up to `journals_max` journals of the partitions of a held Paxos group. */
+/** A message that a page examines. */
+interface Candidate {
+  readonly id: number;
+  readonly may_have_run: boolean;
+}
+
+/** Examines up to `examined_max` journals, or messages without one, in the partitions of a held Paxos group. */
 export function listRestoredWorkflows(
   partitions: Iterable<Partition>,
-  { from = START, limit }: Pick<ListRestoredWorkflowsRequest, 'from' | 'limit'>,
-  journals_max: number,
+  { from = START, limit, without_steps }: Pick<ListRestoredWorkflowsRequest, 'from' | 'limit' | 'without_steps'>,
+  examined_max: number,
 ): Init<ListRestoredWorkflowsResponse> {
   const workflows: Init<RestoredWorkflow>[] = [];
+  const candidatesOf = without_steps ? messagesWithoutJournal : messagesWithJournal;
   let count = 0;
   let examined = 0;
   for (const { partition, group, place } of groupsFrom(partitions, from)) {
-    const journals = group.workflows?.journals.by_group.get(place.group_id);
-    for (const { key: id, entries } of journals?.range(place.id) ?? []) {
-      if (examined === journals_max) return { workflows, count, next: { ...place, id } };
+    for (const { id, may_have_run } of candidatesOf(partition, group, place.id)) {
+      if (examined === examined_max) return { workflows, count, next: { ...place, id } };
       examined += 1;
-      // A held group runs no step, so every entry is from the old cluster. A signal alone makes an empty journal.
-      const may_have_run = entries > 0 || partition.mayHaveRun(id);
-      if (!may_have_run || !isUnfinished(partition, group, id)) continue;
+      // The lost cluster may have redriven or aborted a dead letter.
+      if (!may_have_run || !(isUnfinished(partition, group, id) || group.dead.firstWithId(id))) continue;
       count += 1;
       if (workflows.length >= limit) continue;
       const { queue, index } = partition;
@@ -39,13 +44,27 @@ export function listRestoredWorkflows(
   return { workflows, count };
 }
 
-/** The lease groups with workflows that do not lie before `from`, in order, each with the place at which it begins. */
+function* messagesWithJournal(partition: Partition, group: LeaseGroup, first_id: number): Generator<Candidate> {
+  const journals = group.workflows?.journals.by_group.get(group.entry.group_id);
+  // A held group runs no step, so every entry is from the old cluster. A signal alone makes an empty journal.
+  for (const { key: id, entries } of journals?.range(first_id) ?? [])
+    yield { id, may_have_run: entries > 0 || partition.mayHaveRun(id) };
+}
+
+/** Nothing tells a workflow that has not begun from a plain message. Undos need `stable_keys`, so other queues are left out. */
+function* messagesWithoutJournal(partition: Partition, group: LeaseGroup, first_id: number): Generator<Candidate> {
+  if (!partition.settings.stable_keys) return;
+  for (const id of partition.control?.may_have_run.from(first_id) ?? [])
+    yield { id, may_have_run: group.workflows?.journals.get(group, id) === undefined };
+}
+
+/** The lease groups that do not lie before `from`, in order, each with the place at which it begins. */
 function groupsFrom(
   partitions: Iterable<Partition>,
   from: JournalPlace,
 ): { partition: Partition; group: LeaseGroup; place: JournalPlace }[] {
   const found = [...partitions]
-    .filter(({ control }) => control?.workflows)
+    .filter(({ control }) => control !== null)
     .flatMap((partition) =>
       Array.from(partition.groups, ([group_id, group]) => {
         const place = { queue_uid: partition.queue.queue_uid, queue_id: partition.queue_id, group_id, id: 0 };
