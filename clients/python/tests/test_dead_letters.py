@@ -11,7 +11,7 @@ from phxqueue import NonRetryableError, PhxQueueError
 from phxqueue._errors import StepLimitError
 from phxqueue._transport.transport import Transport
 from phxqueue._working import handling as _handling
-from phxqueue._working.message import to_reason
+from phxqueue._working.reasons import to_reason
 
 DECLINED = RuntimeError("declined")
 

@@ -110,6 +110,17 @@ def untyped_batches(orders: phxqueue.Queue[Order], step: phxqueue.Step, batch: l
     orders.kind("order", schema=Order).send_batch(batch)
 
 
+def undos(step: phxqueue.Step) -> None:
+    def refund(context: phxqueue.UndoContext[Order]) -> None:
+        assert_type(context.value, Order | None)
+
+    assert_type(step.run("charge", lambda: Order(cents=1), schema=Order, undo=refund), Order)
+    assert_type(step.run("count", lambda: step.version, undo=lambda: None), int)
+    step.run("reserve", list, undo=lambda context: context.action_key)
+    step.invoke("ship", "parcels", 1, final=True)
+    step.invoke("ship", "parcels", 1, undo="recall")  # type: ignore[arg-type]
+
+
 async def async_kinds(jobs: phxqueue.AsyncQueue[Any], step: phxqueue.AsyncStep) -> None:
     order = jobs.kind("order", schema=Order)
     await order.send_batch([{"body": "a"}])  # type: ignore[typeddict-item]

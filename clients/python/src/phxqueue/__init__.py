@@ -10,7 +10,7 @@ from ._handlers import Handlers
 from ._kind import AsyncMessageKind, KindHandler, MessageKind
 from ._queue import AsyncQueue, AsyncWorker, Queue, Worker
 from ._sending.sender import SendBatchError, SentMessage
-from ._workflows.calls import StepContext
+from ._workflows.calls import StepContext, UndoContext
 from ._workflows.children import AsyncJoined, Child, Joined
 from ._workflows.errors import StepFailedError
 from ._workflows.steps import AsyncStep, Signal, Step
@@ -55,6 +55,7 @@ __all__ = [
     "StepLimitError",
     "StoredMessage",
     "Suspended",
+    "UndoContext",
     "Worker",
     "connect",
     "connect_async",

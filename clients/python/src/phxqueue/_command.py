@@ -76,6 +76,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     add_number("--batch-wait-ms", 0, limits.LEASE_MS_MAX, "how long a batch waits for more messages; default: 0")
     add_number("--lease-ms", 1, limits.LEASE_MS_MAX, "default: the group's setting")
     add_number("--timeout-ms", 0, limits.DELAY_MS_MAX, "how long a handler may run; default: 15 minutes; 0: no limit")
+    add_number("--workflow-version", 0, limits.VERSION_MAX, "the version of the handlers' steps; default: 0")
     grace = "how long after its time limit a handler's process is killed; default: 30 s"
     add_number("--kill-after-ms", 0, limits.DELAY_MS_MAX, grace, _KILL_AFTER_MS)
     add_number("--stop-timeout-ms", 0, limits.DELAY_MS_MAX, "how long a stop waits for handlers; default: no limit")

@@ -65,6 +65,7 @@ class Host:
 
     runner: Runner
     throws_on_abort: bool
+    version: int
     is_closing: Callable[[], bool]
     # See `Holds.add`.
     add_hold: Callable[[Future[None], str | None], None]

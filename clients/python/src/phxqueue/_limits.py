@@ -31,6 +31,7 @@ JOURNAL_ENTRIES_MAX = 10_000
 JOURNAL_BYTES_MAX = 4 * 1024 * 1024
 AWAITED_SIGNALS_MAX = 100
 PENDING_STEPS_MAX = 1_000
+VERSION_MAX = 2**31 - 1
 
 # URLs resolve dots, so deleting the schedule ".." would delete its queue.
 _NAME = re.compile(r"[\w-][\w.-]*", re.ASCII)

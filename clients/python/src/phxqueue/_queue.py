@@ -45,6 +45,7 @@ from ._working.work_options import (
     check_options,
     check_work,
     read_prefetch,
+    read_version,
     throws_on_abort,
 )
 from ._working.worker import WorkerLoop, waiting_worker
@@ -300,9 +301,19 @@ class BaseQueue(KindOrQueue[Body]):
         if router is not None:
             wrap = router.with_codecs(wrap)
         hooks = options.get("on_error"), options.get("on_dead_letter")
-        throws, prefetch = throws_on_abort(options), read_prefetch(options)
         job = Job(
-            self._path, fields, concurrency, timeout_s, batching, wrap, handler, *hooks, supervisor, throws, prefetch
+            self._path,
+            fields,
+            concurrency,
+            timeout_s,
+            batching,
+            wrap,
+            handler,
+            *hooks,
+            supervisor,
+            throws_on_abort(options),
+            read_prefetch(options),
+            read_version(options),
         )
         return WorkerLoop(session, job, runner)
 

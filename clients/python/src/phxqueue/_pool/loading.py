@@ -117,6 +117,8 @@ def find_collections(options: PoolOptions, setup: Setup) -> list[Handlers]:
 def _apply_flags(options: PoolOptions, registration: Registration) -> Registration:
     names = _WORK_OPTIONS if registration.batching else (*_WORK_OPTIONS, "prefetch")
     flags = {name: value for name in names if (value := getattr(options, name)) is not None}
+    if options.workflow_version is not None:
+        flags["version"] = options.workflow_version
     return dataclasses.replace(registration, options=cast(WorkOptions, flags | registration.options))
 
 

@@ -59,6 +59,7 @@ class PoolOptions:
     prefetch: int | None = None
     reload: bool = False
     strict: bool = False
+    workflow_version: int | None = None
 
 
 def encode(kind: str, fields: Json) -> bytes:

@@ -11,7 +11,7 @@ from .._json import Json
 from .._session import has_level_5, release_all, release_unstarted
 from .._transport.transport import Settings, Transport, parse_urls
 from .._working.lease import Lease, read_leases, renew_all
-from .._working.message import to_reason
+from .._working.reasons import to_reason
 from .._working.recovery import cancel_receive
 from .._working.repeats import settle_repeatedly
 from .._working.settler import Settler

@@ -12,7 +12,7 @@ from .._json import Json
 from .._platform import resident_bytes
 from .._session import Session
 from .._working.lease import Lease
-from .._working.message import to_reason
+from .._working.reasons import to_reason
 from .._working.starts import CallTimer
 from .._working.worker import WorkerLoop
 from .calls import Calls

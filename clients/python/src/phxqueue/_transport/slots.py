@@ -16,7 +16,7 @@ _POLLS_MAX = 64
 # The pause before a check: the shortest, and its growth with each waiting caller, which limits the servers' load.
 _CHECK_S_MIN = 0.05
 _CHECK_S_PER_CALLER = 0.005
-_STEP_ROUTES = ("steps", "step-failures", "running-steps", "spawn", "suspend", "continue")
+_STEP_ROUTES = ("steps", "step-failures", "running-steps", "spawn", "suspend", "continue", "undo")
 
 
 class Slots:

@@ -15,8 +15,10 @@ from .._io import complete, jitter, now
 from .._json import Json
 from .._working.runners import NOT_BLOCKING, NOT_CALLED, ThreadRunner, await_call, block_on_call
 from .calls import Scope, StepCall, StepContext
+from .changed_steps import THREADS_NOTE
 from .errors import from_record, to_record, without_details
 from .journal import decode_value, encode_value
+from .refusals import exhausted, is_refusal
 from .sends import to_note
 from .sqlalchemy_watch import SqlAlchemyWatch
 from .transactions import check_claims_ended, watch_writes
@@ -55,9 +57,15 @@ class Action:
     timeout_s: float
     # Encodes the value of a step that has a schema.
     encode: Callable[[object], bytes] | None
+    # Makes the function's argument from its key and its attempt.
+    make_context: Callable[[str, int], StepContext] = StepContext
+    # The value of an undo is not recorded.
+    keeps_value: bool = True
 
     async def perform(self, call: StepCall) -> None:
         """Makes one attempt."""
+        if call.is_foreign and self.workflow.needs_threads_note():
+            await self._record_note(THREADS_NOTE, {})
         try:
             value = await self._attempt(call)
             check_claims_ended(call)
@@ -67,17 +75,18 @@ class Action:
             if self.retry is None or is_mistake(error) or is_stopped or self.workflow.scheduler.find_lease_error(call):
                 raise
             if is_final(error) or call.failed_attempts + 1 >= self.retry.max_attempts:
-                raise from_record(call.name, to_record(error)) from error
+                failure = from_record(call.name, to_record(error))
+                raise (failure if is_final(error) and is_refusal(error) else exhausted(failure)) from error
             return await self._back_off(call, self.retry, error)
         try:
-            fields = {} if value is None else {"value": self._encode(call, value)}
+            fields = {} if value is None or not self.keeps_value else {"value": self._encode(call, value)}
             if call.action is not None and call.action.thread_sends:
                 await self._record_note(*to_note(call.name, call.action.thread_sends))
             await self.workflow.write(call, "steps", fields, functools.partial(self.workflow.scheduler.finish, call))
         except StepLimitError as error:
             if self.retry is None:
                 raise
-            raise from_record(call.name, to_record(error)) from error
+            raise exhausted(from_record(call.name, to_record(error))) from error
 
     async def _record_note(self, name: str, value: Json) -> None:
         """The note is a nested step, so that a redrive from its step removes it."""
@@ -120,10 +129,10 @@ class Action:
         assert call.action is not None
         workflow, message = self.workflow, self.workflow.message
         start = self.function
-        if _needs_argument(start):
+        if needs_argument(start):
             message_attempt = 1 if workflow.scheduler.has_recorded else message.attempt
             attempt = message_attempt if self.retry is None else call.failed_attempts + 1
-            call.action.context = StepContext(workflow.journal.idempotency_key(call.name), attempt)
+            call.action.context = self.make_context(workflow.journal.idempotency_key(call.name), attempt)
             if reason := workflow.scheduler.find_stop_reason(call):
                 call.action.context._abort(reason)
             start = functools.partial(start, call.action.context)
@@ -193,7 +202,7 @@ class Action:
         return error
 
 
-def _needs_argument(function: Callable[..., object]) -> bool:
+def needs_argument(function: Callable[..., object]) -> bool:
     """A parameter with a default keeps it, as in `lambda item=item: ship(item)`."""
     try:
         inner = _behind_decorators(function)

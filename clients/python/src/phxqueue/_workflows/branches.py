@@ -5,7 +5,8 @@ from dataclasses import dataclass
 
 from .._errors import PhxQueueError, mistake
 from .._json import Json
-from .calls import StepCall
+from .calls import OWN_PREFIX, StepCall
+from .changed_steps import EarlierSteps, SkippedStep
 from .errors import has_lost_class
 from .failures import Failure
 from .journal import Journal, decode_value
@@ -41,12 +42,18 @@ class Expectation:
 
 
 class BranchGuard:
-    """Compares the handler's calls with those that the journal has with its failures."""
+    """Compares the handler's calls with the steps of earlier runs, and with the calls that followed their failures."""
 
-    def __init__(self, journal: Journal) -> None:
+    def __init__(self, journal: Journal, *, is_strict: bool) -> None:
         self._journal = journal
         self._called: set[str] = set()
         self._expected: list[Expectation] = []
+        self._earlier = EarlierSteps(journal, self._called, is_strict=is_strict)
+
+    @property
+    def has_uncalled_steps(self) -> bool:
+        """Whether an earlier run has called a step that this one has not."""
+        return self._earlier.find_uncalled() is not None
 
     def note_call(self, name: str) -> None:
         """Notes a call, whether or not it is recorded."""
@@ -65,12 +72,15 @@ class BranchGuard:
         if reported not in finished or unaccepted in self._journal.unfinished:
             self._expected.append(Expectation(failed, number, following["step"]))
 
-    def find_before(self, call: StepCall) -> Expectation | None:
-        """Returns the expectation that keeps the action of a call from starting."""
-        if not self._expected or call.perform is None or call.is_nested:
+    def find_before(self, call: StepCall) -> Expectation | SkippedStep | None:
+        """Returns the missing call that keeps the action of a call from starting."""
+        if call.perform is None or call.is_nested or call.name.startswith(OWN_PREFIX):
             return None
+        if not self._expected:
+            return self._earlier.find_skipped()
         self._expected = [each for each in self._expected if each.next not in self._called]
-        return next((each for each in self._expected if each.number < call.earlier_failures), None)
+        expected = next((each for each in self._expected if each.number < call.earlier_failures), None)
+        return expected or self._earlier.find_skipped()
 
     def _kind_of(self, name: str) -> str | None:
         found = self._journal.finished.get(name)

@@ -3,16 +3,23 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import math
 import threading
 from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import Any, Generic, Literal, TypeVar
 
 from .._claim_outcomes import ClaimOutcomes
 from .._errors import PhxQueueError
 from .._json import Json
+
+Value_co = TypeVar("Value_co", covariant=True)
+
+OWN_PREFIX = "phxqueue:"
+"""Begins the names of the entries that no handler has called."""
+UNDO_PREFIX = f"{OWN_PREFIX}undo:"
 
 Turn = Json | BaseException | Literal["start"]
 """What the caller of a step waits for: its entry, its error, or the permission to start its action."""
@@ -51,6 +58,22 @@ class StepContext:
     def _abort(self, reason: PhxQueueError) -> None:
         vars(self).setdefault("_reason", reason)
         self.signal.set()
+
+
+@dataclass(frozen=True, kw_only=True)
+class UndoContext(StepContext, Generic[Value_co]):
+    """What an undo gets, if it needs an argument. Its `idempotency_key` and `attempt` are those of the undo itself."""
+
+    action_key: str
+    """The `idempotency_key` that the action has got. The undo must do nothing if the action has had no effect."""
+    value: Value_co | None = None
+    """The recorded value of the step, converted to its `schema`, or None without `has_value`."""
+    has_value: bool = False
+    """Whether the value was recorded. An action without one may still have taken effect."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        fields: Json = {"action_key": self.action_key, "value": self.value, "has_value": self.has_value}
+        return functools.partial(UndoContext, **fields), (self.idempotency_key, self.attempt)
 
 
 @dataclass(eq=False)
@@ -106,6 +129,8 @@ class StepCall:
     needs_level_5: bool = False
     # False for a step with `abortable=False`, and for the steps inside it.
     is_abortable: bool = True
+    # Whether the step has `undo` or `final`.
+    is_declared: bool = False
 
     # Whether a thread of the application's own has made the call. It cannot tell in which action it runs.
     is_foreign: bool = False

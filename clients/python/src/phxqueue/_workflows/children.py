@@ -23,6 +23,7 @@ from .._tracing import SendSpans
 from .calls import StepCall
 from .errors import from_record, to_record
 from .journal import decode_value
+from .refusals import exhausted
 from .workflow import Workflow
 from .writer import Undecided, read_while_leased
 
@@ -185,14 +186,16 @@ async def spawn_children(workflow: Workflow, queue: QueueRef[Any], shared: Json,
             return
 
 
-async def invoke_child(workflow: Workflow, queue: QueueRef[Any], fields: Json, child: Any, call: StepCall) -> None:
+async def invoke_child(
+    workflow: Workflow, queue: QueueRef[Any], get_fields: Callable[[], Json], child: Any, call: StepCall
+) -> None:
     """Sends the child of an invoke. The server stores nothing if an earlier run has sent it."""
     with SendSpans(queue._queue_name, workflow.message._session.transport.url) as spans:
         request = {
             "queue": queue._queue_name,
             "messages": [_encode_child(queue, child, spans).message],
             "invoke": True,
-            **fields,
+            **get_fields(),
         }
         try:
             await workflow.write(call, "spawn", request, lambda _: workflow.scheduler.wait(call))
@@ -215,7 +218,9 @@ def read_invoke(name: str, read: Callable[[str | None], Any] | None, text: str |
         problem = "has timed out" if code == "timed_out" else f"is {code}"
         problem += f": {child['reason']}" if child.get("reason") else ""
     message = f'the child of step "{name}" {problem}'
-    raise from_record(name, {"name": "ChildFailedError", "message": message, "code": code})
+    error = from_record(name, {"name": "ChildFailedError", "message": message, "code": code})
+    may_succeed = code == "result_omitted" or (code == "dead_lettered" and not child.get("refused"))
+    raise exhausted(error) if may_succeed else error
 
 
 async def _write_part(

@@ -161,7 +161,7 @@ def is_abort(error: BaseException) -> bool:
     return isinstance(error, StepFailedError) and error.code == "abort_requested"
 
 
-def is_refusal(error: PhxQueueError) -> bool:
+def refuses_children(error: PhxQueueError) -> bool:
     """Whether a server has refused the children of a request. Any other error says nothing about them."""
     is_about_children = error.code in _REFUSAL_CODES or error.status == 413
     return is_about_children and not (error.outcome_unknown or is_too_old(error))
@@ -172,7 +172,7 @@ def is_undecided(error: PhxQueueError, *, is_spawn: bool) -> bool:
     if error.code == "closed":
         return False
     if is_spawn:
-        return not is_refusal(error)
+        return not refuses_children(error)
     return not (error.code in _MISTAKE_CODES or error.status == 413 or is_too_old(error))
 
 

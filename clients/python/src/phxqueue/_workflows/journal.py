@@ -12,6 +12,7 @@ from .._errors import PhxQueueError, argument_error, is_strict_refusal, mistake
 from .._identity import step_key
 from .._json import Json
 from .._marks import to_marked_json, with_suffix
+from .calls import UNDO_PREFIX
 
 # A delivery lists these entries beside those of the finished steps.
 UNFINISHED_KINDS = ("start", "retry", "open_invoke")
@@ -38,6 +39,14 @@ class Journal:
         self._repeats: dict[str, int] = {each["name_hash"]: each["count"] for each in start.get("repeats", [])}
         self.carried: str | None = start.get("value")
         self.has_pending_abort: bool = start.get("abort_requested", False)
+        # Whether the server has accepted the start record of a step with `undo` or `final`.
+        self.has_undos: bool = start.get("has_undos", False)
+        self.awaits_undos = awaits_undos(start)
+        # The steps that have a start record and no outcome.
+        self.begun: list[str] = start.get("begun", [])
+        self.is_sequential: bool = start.get("is_sequential", False)
+        # It is None until the workflow has begun. Below feature level 8, a delivery has no version.
+        self.version: int | None = start.get("version", 0 if self.finished or self.unfinished else None)
 
     def add(self, entry: Json) -> None:
         """Notes a finished entry."""
@@ -68,6 +77,8 @@ class Journal:
 
     def find_no_room(self, name: str, in_progress: int) -> PhxQueueError | None:
         """Returns the error of a step that must not begin, because its value could never be recorded."""
+        if name.startswith(UNDO_PREFIX):
+            return None
         if len(self.finished) + in_progress >= limits.JOURNAL_ENTRIES_MAX:
             size = f"{limits.JOURNAL_ENTRIES_MAX} entries"
         elif self._bytes >= limits.JOURNAL_BYTES_MAX:
@@ -77,14 +88,24 @@ class Journal:
         problem = f'step "{name}" cannot begin, because the journal has reached {size}: use step.continue_as_new'
         return mistake(PhxQueueError("workflow_limit", problem))
 
-    def version_of(self, name: str) -> str:
-        """The first effect of a step has no version, and so the key of release 0.4.0."""
+    def revision_of(self, name: str) -> str:
+        """The first effect of a step has no revision, and so the key of release 0.4.0."""
         repeats = self._repeats and self._repeats.get(hashlib.sha256(name.encode()).hexdigest()[:13])
         return f"{self._continuations}.{repeats}" if repeats else str(self._continuations or "")
 
     def idempotency_key(self, name: str) -> str:
         """Identifies one effect of a step."""
-        return step_key(self._message._lease.json, self._message.group, name, self.version_of(name))
+        return step_key(self._message._lease.json, self._message.group, name, self.revision_of(name))
+
+
+def find_start(delivery: Json) -> Json:
+    """Returns the entry that describes the journal of a delivery, or an empty one."""
+    return next((entry for entry in delivery.get("steps", ()) if entry["kind"] == "start"), {})
+
+
+def awaits_undos(start: Json) -> bool:
+    """Whether the `start` entry of a delivery asks for the undos, instead of further steps."""
+    return bool(start.get("undoing") or (start.get("has_undos") and start.get("abort_requested")))
 
 
 def encode_value(

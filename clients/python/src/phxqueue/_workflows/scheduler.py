@@ -32,6 +32,7 @@ from .._json import Json
 from .awaits import Awaits, skipped_wait_error
 from .branches import PATIENCE_S, BranchGuard, Expectation
 from .calls import Scope, StepCall
+from .changed_steps import SkippedStep
 from .errors import abort_error, from_record, is_abort, is_undecided
 from .failures import Failure, Failures
 from .grace import Grace
@@ -65,7 +66,8 @@ class Scheduler:
         self.lock = threading.RLock()
         self.handler = Scope()
         self._starts = StepStarts(journal)
-        self.throws_on_abort = journal.has_pending_abort or bool(message._host and message._host.throws_on_abort)
+        must_throw = journal.has_pending_abort and not journal.has_undos
+        self.throws_on_abort = must_throw or bool(message._host and message._host.throws_on_abort)
         self.writer = Writer(message, journal.generation, throws_on_abort=self.throws_on_abort)
         self._pace: Pace
         if isinstance(message, Awaiting):
@@ -104,7 +106,7 @@ class Scheduler:
         self._has_failed_to_record = False
         self._needs_new_lease = False
         self._grace = Grace(self._io, self.writer)
-        self.branches = BranchGuard(journal)
+        self.branches = BranchGuard(journal, is_strict=message._session.is_strict)
         self._patience = Grace(self._io, self.writer)
         self._timer_at = math.inf
         # Whether a single wait has suspended the message, with no backoff or child beside it.
@@ -451,8 +453,9 @@ class Scheduler:
             if call.is_wait:
                 self._pending[call] = self._admitted.pop(call)
             elif call.perform is not None and not self._must_stop_before(call):
-                if call.kind == "run" and self.throws_on_abort and not self.writer.has_journal:
-                    return self._store_option(call)
+                is_plain_run = call.kind == "run" and not call.is_declared
+                if is_plain_run and self.writer.must_store_options(has_begun=self._journal.version is not None):
+                    return self._store_options(call)
                 self._running[call] = self._admitted.pop(call)
                 is_spawning |= call.is_spawn
                 complete(call.turn, "start")
@@ -565,7 +568,7 @@ class Scheduler:
             return self._suspend(None, unabortable)
         return self._throw_abort(wait or next(iter(self._pending)))
 
-    def _stop_at_branch(self, call: StepCall, expected: Expectation) -> bool:
+    def _stop_at_branch(self, call: StepCall, expected: Expectation | SkippedStep) -> bool:
         """Stops the run, without any `except`, unless the handler makes the expected call soon."""
         if not expected.is_awaited:
             expected.is_awaited = True
@@ -649,7 +652,8 @@ class Scheduler:
         sends = {"send": list(self._lease.sends)} if self._lease.sends else {}
 
         def take(_: Json) -> None:
-            self.suspended_calls = {call: None, **self._open}
+            if self._lease.is_suspended:
+                self.suspended_calls = {call: None, **self._open}
 
         return self._request_alone(self._poster("continue", {**call.fields, **sends}), take, [call])
 
@@ -708,10 +712,9 @@ class Scheduler:
 
         return not self._requests and self._request_alone(check, lambda _: None, [call])
 
-    def _store_option(self, call: StepCall) -> bool:
-        """Without `on_abort`, the server would skip the clean-up if the worker crashed in its first action."""
-        store = functools.partial(self.writer.post_failure, {"then": "end"}, is_optional=True)
-        return not self._requests and self._request_alone(store, lambda _: None, [call])
+    def _store_options(self, call: StepCall) -> bool:
+        """A crash in the first action must neither skip the clean-up of `on_abort`, nor change the `version`."""
+        return not self._requests and self._request_alone(self.writer.store_options, lambda _: None, [call])
 
     def _poster(self, route: str, fields: Json) -> Callable[[], Awaitable[Json]]:
         return functools.partial(self.writer.post, route, self.writer.encode(fields))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextvars
 import functools
 import math
 from collections.abc import AsyncIterable, Awaitable, Callable, Coroutine, Iterable
@@ -17,7 +18,7 @@ from .._json import Json
 from .._options import as_number, as_text, read_flag, read_integer, to_instant, to_seconds
 from .._schemas import Converter
 from .actions import Action, Retry
-from .calls import StepCall, StepContext
+from .calls import StepCall, StepContext, UndoContext
 from .children import (
     AsyncJoined,
     BaseJoined,
@@ -28,9 +29,10 @@ from .children import (
     spawn_children,
     to_spawn_fields,
 )
-from .errors import uncover
+from .declared import Undo, read_declaration, with_start_record
 from .journal import decode_value, encode_value
-from .workflow import Workflow
+from .undoer import Undoer
+from .workflow import Workflow, finish_blocking
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -41,6 +43,7 @@ Value = TypeVar("Value")
 Join = TypeVar("Join", bound=BaseJoined)
 Duration = float | timedelta
 """A number of milliseconds, or a timedelta."""
+UndoFunction = Callable[[], object] | Callable[[UndoContext[Any]], object]
 
 
 class RunOptions(TypedDict, total=False):
@@ -55,6 +58,13 @@ class RunOptions(TypedDict, total=False):
     abortable: bool | None
     """Set this to False for a step that must happen, such as a refund, in a worker with `on_abort="throw"`. An abort
     then neither fails the step, nor sets its signal, nor ends its backoff. It stays pending for the next other call."""
+    undo: UndoFunction | None
+    """Reverses the step if its workflow is aborted, or ends with a `NonRetryableError`. It has the step's `retry` and
+    `timeout_ms`, and may take an `UndoContext`. It also runs if the step has only begun, so it must do nothing if the
+    step has had no effect. The queue needs `stable_keys`."""
+    final: bool | None
+    """Set this for a step that cannot be undone. Once it has begun, an abort comes too late, and a later failure undoes
+    nothing. If the step itself raises a `NonRetryableError`, the earlier steps are undone."""
 
 
 @dataclass(frozen=True)
@@ -69,8 +79,15 @@ class Signal:
 class BaseStep:
     """Checks the arguments of each kind of step, and returns its coroutine."""
 
-    def __init__(self, workflow: Workflow) -> None:
+    def __init__(self, workflow: Workflow, undoer: Undoer) -> None:
         self._workflow = workflow
+        self._undoer = undoer
+
+    @property
+    def version(self) -> int:
+        """The `version` of the worker under which this workflow, or its last `continue_as_new`, began."""
+        begun_under, host = self._workflow.journal.version, self._workflow.message._host
+        return begun_under if begun_under is not None else 0 if host is None else host.version
 
     @functools.cached_property
     def carried(self) -> Any:
@@ -83,20 +100,28 @@ class BaseStep:
             if not callable(function):
                 raise TypeError(f'step "{name}" needs a function, such as lambda: charge(order), not {function!r}')
             if unknown := options.keys() - RunOptions.__optional_keys__:
-                known = "retry, timeout_ms, abortable or schema"
+                known = "retry, timeout_ms, undo, final, abortable or schema"
                 raise TypeError(f"{min(unknown)!r} is not an option of a step: use {known}")
             retry = None if (given := options.get("retry")) is None else Retry(**encode_retry(given))
             timeout_s = to_seconds("timeout_ms", options.get("timeout_ms"))
             is_abortable = options.get("abortable") is None or read_flag("abortable", options["abortable"])
             converter = None if schema is None else Converter(schema)
             read = decode_value if converter is None else functools.partial(_validate, name, converter)
+            is_declared = read_declaration(self._workflow, name, options.get("undo"), options.get("final"))
         action = Action(
             self._workflow, function, retry, timeout_s, None if converter is None else converter.to_step_json
         )
         backoff_ms = None if retry is None else retry.backoff_ms
         call = StepCall(name, "run", read, action.perform, backoff_ms=backoff_ms, needs_level_5=retry is not None)
         call.is_abortable = is_abortable
-        return self._workflow.step(call)
+        return self._workflow.step(self._declare(call, options.get("undo"), retry, timeout_s) if is_declared else call)
+
+    def _declare(
+        self, call: StepCall, undo: UndoFunction | None, retry: Retry | None = None, timeout_s: float = math.inf
+    ) -> StepCall:
+        declared = None if undo is None else Undo(undo, retry, timeout_s, call.read, contextvars.copy_context())
+        self._undoer.declare(call.name, declared)
+        return with_start_record(self._workflow, call, is_final_step=undo is None)
 
     def _sleep(self, name: str, duration_ms: Duration) -> Coroutine[Any, Any, None]:
         with self._workflow.checking_call():
@@ -170,19 +195,28 @@ class BaseStep:
         given: QueueRef[Any] | str,
         child: Json,
         group: str,
-        on_dead_child: str,
+        on_dead_child: str | None,
         timeout_ms: Duration | None,
         schema: Any,
+        undo: UndoFunction | None,
+        final: bool | None,
     ) -> Coroutine[Any, Any, Any]:
+        def get_fields() -> Json:
+            # A child whose attempts are used up must not start the undos of its parent.
+            waits = on_dead_child is None and self._undoer.has_undos
+            return {**fields, "on_dead_child": "wait_unless_refused"} if waits else fields
+
         workflow = self._workflow
         with self._workflow.checking_call():
             queue = workflow.message._target(given, "invoke")
             fields = {**to_spawn_fields(group, on_dead_child), **_to_timeout(timeout_ms)}
-            perform = functools.partial(invoke_child, workflow, queue, fields, *freeze(workflow, name, queue, [child]))
+            [frozen] = freeze(workflow, name, queue, [child])
+            perform = functools.partial(invoke_child, workflow, queue, get_fields, frozen)
             validate = None if schema is None else functools.partial(_validate, name, Converter(schema))
             read = functools.partial(read_invoke, name, validate)
             call = StepCall(limits.check_step_name(name), "invoke", read, perform, needs_level_5=True)
-        return workflow.step(call)
+            is_declared = read_declaration(workflow, call.name, undo, final)
+        return workflow.step(self._declare(call, undo) if is_declared else call)
 
     def _continue_as_new(self, value: object) -> Coroutine[Any, Any, NoReturn]:
         is_strict = self._workflow.message._session.is_strict
@@ -213,15 +247,15 @@ class Step(BaseStep):
         dataclass or a pydantic model as a dictionary, and a datetime, UUID or Decimal as a string. With `schema`,
         pydantic converts it to that type. A value that cannot be recorded raises a `NonRetryableError`.
         """
-        return _finish(self._run(name, function, schema, options))
+        return finish_blocking(self._run(name, function, schema, options))
 
     def sleep(self, name: str, duration_ms: Duration) -> None:
         """Waits for up to 366 days, without a lease or a worker. `Queue.reschedule` ends any wait early."""
-        _finish(self._sleep(name, duration_ms))
+        finish_blocking(self._sleep(name, duration_ms))
 
     def sleep_until(self, name: str, time: datetime) -> None:
         """Waits until a time, which needs a time zone and may be any number of years away."""
-        _finish(self._sleep_until(name, time))
+        finish_blocking(self._sleep_until(name, time))
 
     def wait_for(
         self,
@@ -236,7 +270,7 @@ class Step(BaseStep):
         A signal without a value gives None, so pass another `default` to tell it from a timeout. With `schema`,
         pydantic converts the value to that type.
         """
-        return _finish(self._wait_for(name, timeout_ms, default, schema))
+        return finish_blocking(self._wait_for(name, timeout_ms, default, schema))
 
     def wait_for_any(
         self, name: str, signal_names: Iterable[str], *, timeout_ms: Duration | None = None
@@ -245,7 +279,7 @@ class Step(BaseStep):
 
         The wait has a name of its own, so a loop can read one value of a signal after another.
         """
-        return _finish(self._wait_for_any(name, signal_names, timeout_ms))
+        return finish_blocking(self._wait_for_any(name, signal_names, timeout_ms))
 
     def spawn(
         self,
@@ -261,11 +295,11 @@ class Step(BaseStep):
         The messages are those of `send_batch`, without `dedup_id`. They must come in the same order in every attempt.
         With `on_dead_child="wait"`, a dead letter counts as unfinished until it is redriven and ends, or is dropped.
         """
-        return _finish(self._spawn(name, queue, messages, group, on_dead_child))
+        return finish_blocking(self._spawn(name, queue, messages, group, on_dead_child))
 
     def join(self, name: str, *, spawn: str | None = None, timeout_ms: Duration | None = None) -> Joined:
         """Waits until all children so far, or those of the step `spawn`, have an outcome, or for `timeout_ms`."""
-        return _finish(self._join(name, spawn, timeout_ms, Joined))
+        return finish_blocking(self._join(name, spawn, timeout_ms, Joined))
 
     def invoke(
         self,
@@ -274,25 +308,29 @@ class Step(BaseStep):
         body: Value,
         *,
         group: str = "default",
-        on_dead_child: Literal["fail", "wait"] = "fail",
+        on_dead_child: Literal["fail", "wait"] | None = None,
         timeout_ms: Duration | None = None,
         schema: Schema[Any] | None = None,
+        undo: UndoFunction | None = None,
+        final: bool | None = None,
         **options: Unpack[ChildOptions],
     ) -> Any:
         """Sends one child, waits for its outcome in `group`, and returns its result, converted to `schema` if given.
 
         Any other outcome raises a `StepFailedError` whose `code` names it, such as `dead_lettered`. After `timeout_ms`
         the code is `timed_out`, and the child keeps running. If the server refuses the child, the code says why.
-        `on_dead_child` is that of `spawn`.
+        `on_dead_child` is that of `spawn`. By default, a workflow with undos waits for a dead child unless that was
+        refused, and any other fails. `undo` and `final` are those of `run`.
         """
-        return _finish(self._invoke(name, queue, {**options, "body": body}, group, on_dead_child, timeout_ms, schema))
+        child = {**options, "body": body}
+        return finish_blocking(self._invoke(name, queue, child, group, on_dead_child, timeout_ms, schema, undo, final))
 
     def continue_as_new(self, value: object = None) -> NoReturn:
         """Starts the workflow afresh, with an empty journal and with `value` as `carried`. It raises `Suspended`.
 
         The message keeps its id and its unread signals, and the messages of `send_on_ack` are stored.
         """
-        _finish(self._continue_as_new(value))
+        finish_blocking(self._continue_as_new(value))
 
 
 class AsyncStep(BaseStep):
@@ -374,31 +412,20 @@ class AsyncStep(BaseStep):
         body: Value,
         *,
         group: str = "default",
-        on_dead_child: Literal["fail", "wait"] = "fail",
+        on_dead_child: Literal["fail", "wait"] | None = None,
         timeout_ms: Duration | None = None,
         schema: Schema[Any] | None = None,
+        undo: UndoFunction | None = None,
+        final: bool | None = None,
         **options: Unpack[ChildOptions],
     ) -> Coroutine[Any, Any, Any]:
         """See `Step.invoke`. Several may be awaited together, and beside one wait."""
-        return self._invoke(name, queue, {**options, "body": body}, group, on_dead_child, timeout_ms, schema)
+        child = {**options, "body": body}
+        return self._invoke(name, queue, child, group, on_dead_child, timeout_ms, schema, undo, final)
 
     def continue_as_new(self, value: object = None) -> Coroutine[Any, Any, NoReturn]:
         """See `Step.continue_as_new`. As after a return, the other tasks first finish their steps."""
         return self._continue_as_new(value)
-
-
-def _finish(coroutine: Coroutine[Any, Any, Value]) -> Value:
-    """Runs the coroutine of a blocking step."""
-    try:
-        coroutine.send(None)
-    except StopIteration as end:
-        value: Value = end.value
-        return value
-    except RuntimeError as caught:
-        error = uncover(caught)
-    else:
-        raise AssertionError("a blocking step has yielded")
-    raise error
 
 
 def _validate(name: str, converter: Converter, text: str | None) -> Any:

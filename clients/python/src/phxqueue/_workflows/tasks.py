@@ -56,6 +56,14 @@ class Tasks:
             task.exception()
         raise cancellation
 
+    def has_busy(self, handler: "asyncio.Task[Any]", uses_step: Callable[["asyncio.Task[Any]"], bool]) -> bool:
+        """Whether `find_busy` finds a task, or the body of a group awaits something but a step."""
+        for group in self._groups.copy():
+            parent = getattr(group, "_parent_task", None)
+            if parent is not None and not getattr(group, "_exiting", True) and not uses_step(parent):
+                return True
+        return self.find_busy(handler, uses_step) is not None
+
     def find_busy(
         self, handler: "asyncio.Task[Any]", uses_step: Callable[["asyncio.Task[Any]"], bool]
     ) -> "asyncio.Task[Any] | None":

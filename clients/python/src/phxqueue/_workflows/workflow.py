@@ -34,11 +34,12 @@ from .._io import complete, now
 from .._json import Json
 from .._working.runners import is_runner_thread
 from .awaits import Awaits, skipped_wait_error
-from .calls import Scope, StepCall
-from .errors import from_record, is_abort, is_refusal, is_undecided, to_record, uncover
+from .calls import UNDO_PREFIX, Scope, StepCall
+from .changed_steps import THREADS_NOTE
+from .errors import from_record, is_abort, is_undecided, refuses_children, to_record, uncover
 from .failures import Failure, Failures
+from .halting import HaltingScheduler
 from .journal import Journal, decode_value
-from .scheduler import Scheduler
 from .sends import find_lost_sends
 from .tasks import Tasks
 from .transactions import check_no_transaction
@@ -63,15 +64,17 @@ last_claimed: contextvars.ContextVar[Delivery | None] = contextvars.ContextVar("
 class Workflow:
     """Any thread or task of the handler may call the methods."""
 
-    def __init__(self, message: Delivery) -> None:
+    scheduler_class = HaltingScheduler
+
+    def __init__(self, message: Delivery, journal: Journal | None = None) -> None:
         self.message = message
         self.is_async = isinstance(message, Awaiting)
-        self.journal = Journal(message)
+        self.journal = journal or Journal(message)
         self._lease = message._lease
         self._failures = Failures()
         self._awaits = Awaits()
         self._tasks = Tasks(self._lease)
-        self.scheduler = Scheduler(message, self.journal, self._failures, self._awaits)
+        self.scheduler = self.scheduler_class(message, self.journal, self._failures, self._awaits, self._tasks)
         self._names: set[str] = set()
         self._call_count = 0
         # By the name of its step: the request that stores an action's final error as a failed attempt.
@@ -89,6 +92,10 @@ class Workflow:
         self._has_reported_skip = False
         # Whether the handler has ended with the error of an abort.
         self.ends_aborted = False
+        # The step with whose error the handler has ended.
+        self.failed_step: str | None = None
+        self.has_running_undo = False
+        self._has_threads_note = THREADS_NOTE in self.journal.finished
 
     @property
     def last_attempt(self) -> bool:
@@ -110,7 +117,9 @@ class Workflow:
     @property
     def is_in_action(self) -> bool:
         """Like `is_in_step`, but also true in a thread that seems to work for a step."""
-        return self.is_in_step or (self._is_foreign and bool(self.scheduler.list_own_actions()))
+        return self.is_in_step or (
+            self._is_foreign and (self.has_running_undo or bool(self.scheduler.list_own_actions()))
+        )
 
     @property
     def _is_foreign(self) -> bool:
@@ -119,6 +128,8 @@ class Workflow:
     @property
     def is_aborted(self) -> bool:
         """Whether a nack gives the outcome `aborted`."""
+        if self._lease.defers_abort:
+            return False
         # The journal of a handler that catches aborts keeps one pending, and the nack then counts as usual.
         has_journal = self.scheduler.writer.has_journal
         is_catching = self.scheduler.has_thrown_abort or (self.scheduler.throws_on_abort and has_journal)
@@ -162,15 +173,21 @@ class Workflow:
         return await self._write(call, route, fields, on_reply)
 
     async def _write(self, call: StepCall, route: str, fields: Json, on_reply: Callable[[Json], None]) -> Json:
-        body = self.scheduler.writer.encode({"name": call.name, **fields})
+        return await self.request(call, route, {"name": call.name, **fields}, on_reply)
+
+    async def request(
+        self, call: StepCall, route: str, fields: Json, on_reply: Callable[[Json], None] = lambda _: None
+    ) -> Json:
+        """Like `write`, with exactly these fields."""
+        is_spawn = route == "spawn"
         try:
-            return await self._await(self.scheduler.write(call, route, body, on_reply))
+            return await self._await(self.scheduler.write(call, route, self.scheduler.writer.encode(fields), on_reply))
         except PhxQueueError as error:
             if (lease_error := self.scheduler.find_lease_error(call)) and lease_error is not error:
                 raise lease_error from None
-            if lease_error is None and is_undecided(error, is_spawn=call.is_spawn):
+            if lease_error is None and is_undecided(error, is_spawn=is_spawn):
                 raise Undecided(error) from error
-            call.is_refused = call.is_spawn and is_refusal(error)
+            call.is_refused = is_spawn and refuses_children(error)
             raise
 
     @contextlib.contextmanager
@@ -199,6 +216,19 @@ class Workflow:
         is_full = isinstance(error, PhxQueueError) and error.code == "workflow_limit"
         if self.message._session.is_strict and is_mistake(error) and not is_full:
             self.refusal = self.refusal or error
+
+    def needs_threads_note(self) -> bool:
+        """Returns True once, if a strict client could take a thread's step for one that a later run has skipped."""
+        with self.scheduler.lock:
+            if self._has_threads_note or not self._lease.is_strict or not self.scheduler.list_own_actions():
+                return False
+            self._has_threads_note = True
+            return True
+
+    def note_failed_step(self, error: BaseException) -> None:
+        """Sets `failed_step` for a handler that has raised `error`."""
+        self.failed_step = self._failures.find_step(error)
+        self._failures.silence_recorded()
 
     def free_names(self, action: Scope) -> None:
         """Lets the next attempt of an action call the steps of the last one."""
@@ -255,8 +285,8 @@ class Workflow:
         The running actions are recorded first, so that the next attempt does not repeat them.
         """
         self.ends_aborted = all(map(self.is_abort, members_of(error)))
-        name, drained = self._failures.find_step(error), self.scheduler.drain(has_failed=True)
-        self._failures.silence_recorded()
+        self.note_failed_step(error)
+        name, drained = self.failed_step, self.scheduler.drain(has_failed=True)
         end = {"name": name, "then": "end", "aborted": self.ends_aborted}
         ends = [{field: value for field, value in end.items() if value}] if name or self.ends_aborted else []
         if self._lease.choice is not None or (drained.done() and not ends and not self._final_attempts):
@@ -298,7 +328,7 @@ class Workflow:
 
     def _find_scope(self) -> Scope:
         for workflow, scope in reversed(_actions.get()):
-            if workflow is self and (not scope.has_ended or scope.timeout is not None):
+            if workflow.message is self.message and (not scope.has_ended or scope.timeout is not None):
                 return scope
         return self.scheduler.handler
 
@@ -361,16 +391,17 @@ class Workflow:
         if error := self.scheduler.find_lease_error(call):
             raise error
         name, step, outer = call.name, call.label, call.scope.call
-        if outer is None and (refusal := self.refusal or self.message._claims.find_fatal_error()):
-            raise refusal
+        self._check_order(call)
         action = "retry" if call.backoff_ms else {"run": "", "spawn": "", "continue": "run"}.get(call.kind, "wait")
         if action and self._lease.is_in_batch:
             problem = f"{step} cannot {action} in work_batch, which would stop the whole batch: use work"
             raise mistake(argument_error(problem))
+        if outer is not None and outer.name.startswith(UNDO_PREFIX):
+            raise mistake(
+                argument_error(f"{step} cannot run inside an undo, which is a step itself: call its function")
+            )
         if outer is not None and (action or call.is_spawn):
             raise mistake(argument_error(f'{step} cannot {action or "spawn"} inside step "{outer.name}": move it out'))
-        if self._lease.has_claim if outer is None else call.scope.has_claim:
-            raise mistake(argument_error(f"{step} cannot follow a claim: give its transaction a step.run of its own"))
         self.journal.check_kind(name, call.kind)
         if call.kind == "run" and not self.is_async and name not in self.journal.finished:
             check_no_transaction(name, is_strict=self._lease.is_strict)
@@ -388,6 +419,14 @@ class Workflow:
                     scope.names.append(name)
         if (failed := self._passing_failure) and outer is None and not self._has_warned:
             self._report_going_on(call, failed)
+
+    def _check_order(self, call: StepCall) -> None:
+        """Refuses a call because of what its caller has done before."""
+        if not call.is_nested and (refusal := self.refusal or self.message._claims.find_fatal_error()):
+            raise refusal
+        if call.scope.has_claim if call.is_nested else self._lease.has_claim:
+            problem = f"{call.label} cannot follow a claim"
+            raise mistake(argument_error(f"{problem}: give its transaction a step.run of its own"))
 
     def _report_going_on(self, call: StepCall, failed: Failure) -> None:
         """The next run tries the failed step again, and so may take the other branch of the handler too."""
@@ -516,6 +555,20 @@ class Workflow:
         if not self.is_async:
             return block_on(future)
         return future.result() if future.done() else await wait_on(future)
+
+
+def finish_blocking(coroutine: Coroutine[Any, Any, Result]) -> Result:
+    """Runs the coroutine of a blocking step."""
+    try:
+        coroutine.send(None)
+    except StopIteration as end:
+        value: Result = end.value
+        return value
+    except RuntimeError as caught:
+        error = uncover(caught)
+    else:
+        raise AssertionError("a blocking step has yielded")
+    raise error
 
 
 def is_foreign_thread(*, is_async: bool) -> bool:

@@ -13,6 +13,8 @@ from .errors import without_details
 _REQUESTS_MAX = 16
 # A request gets this many attempts if its outcome is unknown, although its error is not a passing one.
 _DOUBTFUL_ATTEMPTS_MAX = 5
+# The options of a program whose fields an older node refuses as invalid.
+_LEVELS_OF_FIELDS = {"on_dead_child": 7, "version": 8}
 ROOM_S = 2
 """How long a request without a step's outcome keeps trying if it finds no room, and how long its message then waits."""
 
@@ -59,6 +61,8 @@ class Writer:
             self._fields["generation"] = generation
         if throws_on_abort:
             self._fields["on_abort"] = "throw"
+        if message._host is not None and message._host.version:
+            self._fields["version"] = message._host.version
         # Below feature level 5, replies do not say in which order they were recorded, so requests must not overlap.
         self._slot_count = _REQUESTS_MAX if self.has_level_5 else 1
         self._slots = asyncio.Semaphore(self._slot_count)
@@ -68,11 +72,17 @@ class Writer:
         self.has_lost_slot = False
         # Whether the server has a journal of the message.
         self.has_journal = bool(self._lease.json.get("steps"))
+        self._has_written = False
 
     @property
     def has_level_5(self) -> bool:
         """Whether the queue is known to have feature level 5."""
         return self._message.queue in self._session.level_5_queues
+
+    def must_store_options(self, *, has_begun: bool) -> bool:
+        """Whether the server still lacks the worker's `on_abort` or `version`. Every request carries them."""
+        lacks_version = "version" in self._fields and not (has_begun or self._has_written)
+        return lacks_version or ("on_abort" in self._fields and not self.has_journal)
 
     def encode(self, fields: Json) -> bytes:
         """Returns the body of a request."""
@@ -88,13 +98,15 @@ class Writer:
         """Makes a request, and repeats it while no server answers and the lease lasts."""
         if route in ("steps", "step-failures") and not is_optional:
             return await self._post_outcome(route, body)
-        lease, ends_lease = self._lease, route in ("suspend", "continue")
+        lease, ends_lease = self._lease, route in ("suspend", "continue", "undo")
         lease.is_suspending |= ends_lease
         try:
             reply = await self._repeat("POST", route, body, None)
         finally:
             lease.is_suspending &= not ends_lease
-        if route == "continue" or reply.get("suspended"):
+        # A workflow with undos cannot continue as new while an abort is pending.
+        has_continued = route == "continue" and not (lease.defers_abort and reply.get("abort_requested"))
+        if has_continued or reply.get("suspended"):
             lease.end_by_suspension()
         else:
             self._restart_timer()
@@ -119,6 +131,15 @@ class Writer:
                 raise
         body = self.encode({**fields, "error": without_details(fields["error"])})
         return await self.post("step-failures", body, is_optional=is_optional)
+
+    async def store_options(self) -> Json:
+        """Makes a request without a step. No `except` may take its refusal of a version for the failure of one."""
+        try:
+            return await self.post_failure({"then": "end"}, is_optional=True)
+        except PhxQueueError as error:
+            if "version" in self._fields and is_too_old(error):
+                raise Undecided(error) from error
+            raise
 
     def pause_timer(self) -> None:
         """Lifts the handler's time limit until `resume_timer`. Both run on the I/O thread."""
@@ -200,6 +221,7 @@ class Writer:
                     raise NoRoom from error
             else:
                 self.has_journal |= method == "POST"
+                self._has_written |= method == "POST"
                 if "index" in reply:
                     self._note_level_5()
                 return reply
@@ -207,8 +229,10 @@ class Writer:
 
     def _explain(self, error: PhxQueueError) -> PhxQueueError:
         """Marks the refusals that no retry can mend, and gives up a lost lease."""
-        if error.code == "invalid_argument" and error.field == "on_dead_child":
-            problem = "on_dead_child needs feature level 7: upgrade the nodes, and run `phxqueue cluster upgrade`"
+        if error.code == "invalid_argument" and (level := _LEVELS_OF_FIELDS.get(error.field or "")):
+            problem = (
+                f"{error.field} needs feature level {level}: upgrade the nodes, and run `phxqueue cluster upgrade`"
+            )
             return PhxQueueError("upgrade_required", problem, status=error.status)
         if is_too_old(error):
             return error

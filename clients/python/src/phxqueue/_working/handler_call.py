@@ -14,7 +14,9 @@ from .._session import Session
 from .._workflows.workflow import Workflow
 from .blocks import BlockWatch
 from .job import Held, Job
-from .message import result_fields, to_reason
+from .journal_gate import JournalGate
+from .message import result_fields
+from .reasons import to_reason
 from .runners import Abandoned, Runner
 from .starts import CallTimer, FirstChecks, Stall
 
@@ -30,6 +32,7 @@ class Caller:
     stall: Stall
     checks: FirstChecks
     blocks: BlockWatch
+    gate: JournalGate
     may_start: Callable[[Held], bool]
     # See `Handling.report`.
     report: Callable[..., None]
@@ -110,7 +113,8 @@ class HandlerCall(CallTimer):
         refusals: dict[Held, PhxQueueError] = {}
         for held in self._held:
             try:
-                _ = may_start(held) and held.message.body
+                if may_start(held) and ("steps" not in held.lease.json or self._caller.gate.admit(held.message)):
+                    _ = held.message.body
             except PhxQueueError as error:
                 refusals[held] = error
         # A message may have been aborted while a slow codec ran.
@@ -150,6 +154,21 @@ class HandlerCall(CallTimer):
             # The steps that the handler has left running may still fail it.
             self._post_after(drains, self._resume, workflows, result)
 
+    def _leave_to_undoer(self, error: BaseException | None) -> bool:
+        """Returns True if the workflow is undone. Its undos then decide how the lease ends."""
+        message = self._started[0].message if len(self._started) == 1 else None
+        if message is None or message._undoer is None or (undone := message._undoer.take_over(error)) is None:
+            return False
+        if self._end_span is not None:
+            self._end_span(None if is_suspension(error) else error)
+        self._post_after([undone], HandlerCall._end_after_undos, self)
+        return True
+
+    def _end_after_undos(self) -> None:
+        if (supervisor := self._caller.job.supervisor) is not None:
+            supervisor.end_call(self)
+        self.end()
+
     def _resume(self, workflows: list[Workflow], result: object) -> None:
         caller = self._caller
         if not self.has_ended:
@@ -159,9 +178,11 @@ class HandlerCall(CallTimer):
 
     def _conclude(self, workflows: list[Workflow], result: object, error: BaseException | None) -> None:
         ends: list[Future[None]] = []
+        for workflow in workflows:
+            error = workflow.check_return() if error is None else workflow.explain(error)
+        if workflows and self._leave_to_undoer(error):
+            return
         try:
-            for workflow in workflows:
-                error = workflow.check_return() if error is None else workflow.explain(error)
             if workflows and error is not None:
                 ends = [workflow.fail(error) for workflow in workflows]
             has_suspended = is_suspension(error) and any(

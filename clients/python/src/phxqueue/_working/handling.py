@@ -17,13 +17,16 @@ from .._delivery import Host
 from .._errors import FULL_CODES, PhxQueueError, closed_error, logger
 from .._io import any_done, backoff, spawn, wake
 from .._session import Session, has_level_5, release_all
+from .._workflows.refusals import needs_exhausted, report_exhausted
 from .blocks import watch_of
 from .handler_call import Caller, HandlerCall, give_up
 from .holds import Holds
 from .job import Held, Job, link_keys
+from .journal_gate import JournalGate
 from .lease import Lease, keep_all, renew_all
-from .message import BaseMessage, to_reason
+from .message import BaseMessage
 from .prefetch import Prefetch, is_answered_soon
+from .reasons import to_reason
 from .repeats import Repeats, settle_repeatedly
 from .room import WaitingAcks
 from .runners import Abandoned, Runner
@@ -91,9 +94,11 @@ class Handling:
         self._is_closing = is_closing
         self._gives_up = gives_up
         self._changes = session.changes
-        self._host = Host(runner, job.throws_on_abort, is_closing, self._add_hold)
+        self._host = Host(runner, job.throws_on_abort, job.version, is_closing, self._add_hold)
         checks, blocks = FirstChecks(job.timeout_s), watch_of(session.io.loop)
-        self._caller = Caller(session, job, runner, context, self.stall, checks, blocks, self._may_start, self.report)
+        self._caller = Caller(
+            session, job, runner, context, self.stall, checks, blocks, JournalGate(job), self._may_start, self.report
+        )
         # The messages whose plain acks `_send_acks` has yet to send.
         self._acks: list[Held] = []
         # All calls share this bound method.
@@ -393,6 +398,9 @@ class Handling:
                 lease.withdraw()
             elif held.timed_out_step is not None and held.message._workflow is not None:
                 await held.message._workflow.report_timeout(held.timed_out_step)
+            elif needs_exhausted(held.message):
+                workflow = held.message._workflow
+                await report_exhausted(held.message, None if workflow is None else workflow.failed_step)
             await (self._settle(held) if self._job.on_dead_letter is None else self._settle_with_hook(held))
             return is_in_order and lease.action == "ack" and lease.abort_reason is None
         except PhxQueueError as error:

@@ -37,6 +37,7 @@ class Job:
     supervisor: Supervisor | None = None
     throws_on_abort: bool = False
     prefetch: int = 0
+    version: int = 0
 
 
 class Owner(Protocol):

@@ -103,6 +103,8 @@ class Lease:
     # Whether a step is asking the server to suspend the message, and whether a step has ended the lease.
     is_suspending = False
     is_suspended = False
+    # Whether the workflow has undos, so that `abort_request` reaches neither its handler nor its actions.
+    defers_abort = False
     # Whether the worker is stopping, so that a workflow should begin no further step.
     is_winding_down = False
     # The handler cannot time out before this time, because the I/O thread has yet to get an action's value.
@@ -323,6 +325,11 @@ class Lease:
             for notify in [*self.on_signal, *of_worker, *self.on_abort]:
                 notify()
 
+    def signal_handler(self) -> None:
+        """Tells the handler of `abort_request`."""
+        for notify in list(self.on_signal):
+            notify()
+
     def drop(self) -> None:
         """Stops extending the lease, and forgets its handler."""
         self.on_abort = []
@@ -395,8 +402,7 @@ class Lease:
             self._until = until
             if result.get("abort_requested") and self.abort_request is None:
                 self.abort_request = PhxQueueError("abort_requested", "the message has been aborted")
-                for notify in list(self.on_signal):
-                    notify()
+                self.signal_handler()
             return int(result.get("deadline", 0))
         if error.code in ("lease_lost", "queue_not_found", "group_not_found"):
             self.losses = (*self.losses, error)[-_LOSSES_MAX:]

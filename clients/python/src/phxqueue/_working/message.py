@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import base64
-import contextlib
 import threading
-import traceback
 from collections.abc import Callable
 from concurrent.futures import Future
 from datetime import datetime
@@ -18,8 +16,15 @@ from .._bodies import KIND_HEADER, Body, Codec, MessageOptions, bytes_of, decode
 from .._calls import Awaiting, Blocking, eager_operation, wait_on
 from .._changed_values import encode_for
 from .._delivery import Delivery, Host, QueueRef
-from .._error_text import STACK_HEADING, cut_text
-from .._errors import PhxQueueError, argument_error, handler_logger, logger, members_of, mistake, refuse_or_warn
+from .._errors import (
+    PhxQueueError,
+    Suspended,
+    argument_error,
+    handler_logger,
+    logger,
+    mistake,
+    refuse_or_warn,
+)
 from .._io import complete
 from .._json import Json, check_keys, check_numbers, to_json
 from .._marks import to_marked_json, with_suffix
@@ -29,9 +34,11 @@ from .._tracing import SendSpans
 from .._workflows.calls import Scope
 from .._workflows.journal import UNFINISHED_KINDS
 from .._workflows.steps import AsyncStep, Step
+from .._workflows.undoer import Undoer
 from .._workflows.workflow import Workflow, is_foreign_thread
 from .lazy import Lazy
 from .lease import Lease
+from .reasons import to_reason
 from .room import ack_in_handler
 
 if TYPE_CHECKING:
@@ -45,8 +52,9 @@ _SEND_IN_STEP = "call send_on_ack outside of steps: a later run skips them, and 
 class BaseMessage(Delivery, Generic[Body]):
     """One delivery of a message. Its methods end once the server has stored the action, or raise `lease_lost`."""
 
-    # It exists once the application has used `step`.
+    # Both exist once the application has used `step`, or the worker has found undos in the journal.
     _workflow: Workflow | None = None
+    _undoer: Undoer | None = None
     # For each running claim with `work`: a function that tells whether it was told to stop, and cannot commit.
     _running_claims = Lazy[list[Callable[[], bool]]](list)
 
@@ -142,9 +150,10 @@ class BaseMessage(Delivery, Generic[Body]):
         """Why the handler should stop: `abort_requested`, `lease_lost`, `handler_timeout` or `closed`.
 
         After `abort_requested` the lease is still valid. A handler that returns acknowledges the message, and one that
-        raises, for example this error, ends it as `aborted`.
+        raises, for example this error, ends it as `aborted`. A workflow with undos is not told of an abort.
         """
-        return self._lease.abort_reason or self._lease.abort_request
+        lease = self._lease
+        return lease.abort_reason or (None if lease.defers_abort else lease.abort_request)
 
     def send_on_ack(self, queue: QueueRef[Other] | str, body: Other, **options: Unpack[MessageOptions]) -> None:
         """Adds a message to the ack. It is stored exactly once if the ack succeeds, and otherwise never.
@@ -237,12 +246,14 @@ class BaseMessage(Delivery, Generic[Body]):
         self._lease.add_to_log(line)
         handler_logger.info("%r: %s", self, line, stacklevel=2)
 
-    def _begin_workflow(self) -> Workflow:
+    def _begin_workflow(self) -> tuple[Workflow, Undoer]:
         if self._session.is_strict:
             self._advise_stable_keys()
         # Two threads may get here at once.
-        workflow: Workflow = vars(self).setdefault("_workflow", Workflow(self))
-        return workflow
+        workflow: Workflow = self._workflow or vars(self).setdefault("_workflow", Workflow(self))
+        with workflow.scheduler.lock:
+            undoer = self._undoer = self._undoer or Undoer(workflow)
+        return workflow, undoer
 
     def _advise_stable_keys(self) -> None:
         session = self._session
@@ -270,19 +281,27 @@ class BaseMessage(Delivery, Generic[Body]):
             raise
         return actions
 
-    def _report_omission(self, error: PhxQueueError) -> None:
+    def _report_error(self, error: PhxQueueError) -> None:
         if self._report is None:
             logger.warning("%r: %s", self, error)
         else:
             self._session.io.post(self._report, error, self)
 
-    def _watch_abort(self, notify: Callable[[], object]) -> None:
-        self._lease.on_signal.append(notify)
-        if self.abort_reason is not None:
-            notify()
+    def _watch_abort(self, notify: Callable[[], object]) -> Callable[[], None]:
+        """Returns the listener that it has added to the lease."""
+
+        def check() -> None:
+            if self.abort_reason is not None:
+                notify()
+
+        self._lease.on_signal.append(check)
+        check()
+        return check
 
     def _settle(self, action: str, fields: Json, error: BaseException | None = None) -> Future[None]:
         self._session.check_process()
+        if self._undoer is not None and self._undoer.overrides(action, fields):
+            raise Suspended
         if action == "ack" and self._workflow is not None and (loss := self._workflow.find_ack_refusal()):
             raise loss
         if action == "ack" and self._lease.choice is None:
@@ -312,7 +331,7 @@ class Message(BaseMessage[Body], Blocking):
     @cached_property
     def step(self) -> Step:
         """Makes the handler a workflow, whose steps are recorded and can wait without a worker."""
-        return Step(self._begin_workflow())
+        return Step(*self._begin_workflow())
 
 
 class AsyncMessage(BaseMessage[Body], Awaiting):
@@ -321,16 +340,16 @@ class AsyncMessage(BaseMessage[Body], Awaiting):
     @cached_property
     def step(self) -> AsyncStep:
         """Makes the handler a workflow, whose steps are recorded and can wait without a worker."""
-        return AsyncStep(self._begin_workflow())
+        return AsyncStep(*self._begin_workflow())
 
     async def wait_aborted(self) -> None:
         """Returns once `aborted` is set. The worker does not cancel a handler because of `Queue.abort`."""
         future: Future[None] = Future()
-        self._watch_abort(notify := lambda: complete(future, None))
+        listener = self._watch_abort(lambda: complete(future, None))
         try:
             await wait_on(future)
         finally:
-            self._lease.on_signal.remove(notify)
+            self._lease.on_signal.remove(listener)
 
 
 def result_fields(value: object, message: BaseMessage[Any]) -> Json:
@@ -344,7 +363,7 @@ def result_fields(value: object, message: BaseMessage[Any]) -> Json:
             raise mistake(argument_error(f"the result {problem}; return a small JSON value, or None")) from cause
         error = PhxQueueError("result_omitted", f"the message is acknowledged, but its result {problem}")
         error.__cause__ = cause
-        message._report_omission(error)
+        message._report_error(error)
         return {"result_omitted": why}
 
     if value is None:
@@ -371,25 +390,6 @@ def _encode_progress(value: object) -> bytes:
     return data
 
 
-def to_reason(error: object) -> str:
-    """Converts a text or an exception to the reason of a nack."""
-    if not isinstance(error, BaseException):
-        return cut_text(str(error), limits.ERROR_BYTES_MAX)
-    # A long text must not push out the traceback, whose end matters most.
-    half = limits.ERROR_BYTES_MAX // 2
-    # The text of a group only counts its members.
-    errors = [error, *(member for member in members_of(error) if member is not error)]
-    summary = cut_text("".join(map(_summarize, errors)).strip(), half - len(STACK_HEADING))
-    if error.__traceback__ is None:
-        return summary
-    try:
-        parts = traceback.format_exception(error)
-    except Exception:
-        parts = [*traceback.format_tb(error.__traceback__), _summarize(error)]
-    stack = "".join(cut_text(part, half // 4) for part in parts)
-    return summary + STACK_HEADING + stack.encode()[-half:].decode(errors="ignore")
-
-
 def _read_dead(dead: object, is_strict: bool) -> bool:
     """Release 0.4.0 took any text for true, which was wrong only for a text that denies."""
     if isinstance(flag := as_boolean(dead), str) and flag and as_choice(flag) not in ("0", "no", "off"):
@@ -397,12 +397,3 @@ def _read_dead(dead: object, is_strict: bool) -> bool:
         refuse_or_warn(is_strict, f"dead must be True or False, not {dead!r}", warning=warning)
         return True
     return read_flag("dead", dead)
-
-
-def _summarize(error: BaseException) -> str:
-    """The methods of an application's error may raise, such as a `__getattr__` that reads a dictionary."""
-    with contextlib.suppress(Exception):
-        return "".join(traceback.format_exception_only(error))
-    with contextlib.suppress(Exception):
-        return f"{type(error).__qualname__}: {error}\n"
-    return f"{type(error).__qualname__}\n"

@@ -227,6 +227,20 @@ def is_runner_thread() -> bool:
     return hasattr(_thread, "is_runner")
 
 
+def check_function(name: str, function: Callable[..., object], *parameters: str) -> None:
+    """A function that can never succeed would make every message a dead letter."""
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise TypeError(f"{name} is a generator, so it would never run")
+    try:
+        # A decorator may supply further arguments.
+        inspect.signature(function, follow_wrapped=False).bind(*parameters)
+    except TypeError as cause:
+        raise TypeError(f"{name} must be a function that takes ({', '.join(parameters)}): {cause}") from None
+    except ValueError:
+        # Some built-in functions have no signature.
+        pass
+
+
 def block_on_call(call: Call) -> Any:
     """Calls an application's function in the blocking form, and refuses one whose code has not run."""
     if (result := call()) is None:

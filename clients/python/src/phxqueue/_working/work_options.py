@@ -9,7 +9,7 @@ from .._errors import argument_error
 from .._json import Json
 from .._options import read_choice, read_integer, to_seconds
 from .job import Batching
-from .runners import NOT_BLOCKING
+from .runners import NOT_BLOCKING, check_function
 
 _HANDLER_TIMEOUT_MS = 15 * 60_000
 
@@ -44,6 +44,9 @@ class WorkOptions(LeaseOptions, total=False):
     on_abort: Literal["signal", "throw"] | None
     """With `throw`, an abort fails the next step of a workflow with the code `abort_requested`, so that its handler
     can clean up. The default is `signal`, which only sets `message.aborted`, and ends a waiting workflow at once."""
+    version: int | None
+    """The version of the handler's steps, by default 0. A workflow keeps the one under which it began as
+    `step.version`. The worker leaves workflows of a later version to other workers."""
 
 
 def check_work(
@@ -59,17 +62,23 @@ def check_work(
         raise argument_error('on_abort="throw" needs work, because a batch cannot wait for its clean-up')
     if read_prefetch(options) and batching is not None:
         raise argument_error("prefetch does not apply to batches: raise their size or concurrency instead")
+    read_version(options)
     for name, hook in {"on_error": options.get("on_error"), "on_dead_letter": options.get("on_dead_letter")}.items():
         if is_blocking and inspect.iscoroutinefunction(hook):
             raise TypeError(NOT_BLOCKING)
         if hook is not None:
-            _check_function(name, hook, "error", "message")
+            check_function(name, hook, "error", "message")
     return group, fields, concurrency, timeout_s
 
 
 def read_prefetch(options: WorkOptions) -> int:
     """Reads the option `prefetch`."""
     return read_integer("prefetch", options.get("prefetch"), 0, limits.PREFETCH_MAX, 0)
+
+
+def read_version(options: WorkOptions) -> int:
+    """Reads the option `version`."""
+    return read_integer("version", options.get("version"), 0, limits.VERSION_MAX, 0)
 
 
 def throws_on_abort(options: WorkOptions) -> bool:
@@ -101,23 +110,9 @@ def check_handler(handler: Callable[..., object], *, is_batch: bool, is_blocking
     """Raises a TypeError for a handler that can never succeed."""
     if is_blocking and inspect.iscoroutinefunction(handler):
         raise TypeError(NOT_BLOCKING)
-    _check_function("the handler", handler, "messages" if is_batch else "message")
+    check_function("the handler", handler, "messages" if is_batch else "message")
 
 
 def check_process_hook(name: str, hook: Callable[..., object]) -> None:
     """Raises a TypeError for an `on_start` or `on_stop` that can never succeed."""
-    _check_function(name, hook)
-
-
-def _check_function(name: str, function: Callable[..., object], *parameters: str) -> None:
-    """A function that can never succeed would make every message a dead letter."""
-    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-        raise TypeError(f"{name} is a generator, so it would never run")
-    try:
-        # A decorator may supply further arguments.
-        inspect.signature(function, follow_wrapped=False).bind(*parameters)
-    except TypeError as cause:
-        raise TypeError(f"{name} must be a function that takes ({', '.join(parameters)}): {cause}") from None
-    except ValueError:
-        # Some built-in functions have no signature.
-        pass
+    check_function(name, hook)

@@ -13,6 +13,7 @@ from django.db import connections, reset_queries
 from django.db.backends.signals import connection_created
 
 from .._errors import PhxQueueError, logger
+from .._working.resources import Resources, resources
 from ._open_writes import has_open_writes, left_open_error
 
 Function = TypeVar("Function", bound=Callable[..., Any])
@@ -62,8 +63,10 @@ class _SharedThread:
         self._was_in_handler, self._kept = getattr(_thread, "is_in_handler", False), _connections_of_caller()
         _release(_keep_if_usable, self._kept)
         _thread.is_in_handler = True
+        self._token = resources.set(_RESOURCES)
 
     def __exit__(self, kind: object, *_: object) -> None:
+        resources.reset(self._token)
         _thread.is_in_handler = self._was_in_handler
         if (loss := _release(_keep_if_usable, self._kept)) and kind is None:
             raise loss
@@ -83,8 +86,10 @@ class _OwnThread:
         except BaseException:
             await self._context.__aexit__(None, None, None)
             raise
+        self._token = resources.set(_RESOURCES)
 
     async def __aexit__(self, *outcome: object) -> None:
+        resources.reset(self._token)
         try:
             # The thread ends here. After a cancellation, this waits for the query that it may still be running.
             loss = await asyncio.shield(sync_to_async(_release)(lambda connection: connection.close(), self._kept))
@@ -92,6 +97,13 @@ class _OwnThread:
             await self._context.__aexit__(*outcome)
         if loss and outcome[0] is None:
             raise loss
+
+
+def _give_back_idle() -> None:
+    _release(_keep_if_usable, [each for each in connections.all(initialized_only=True) if _is_in_transaction(each)])
+
+
+_RESOURCES = Resources(manage_connections, _give_back_idle)
 
 
 def check_pooled_connections() -> None:

@@ -14,7 +14,7 @@ from .._bodies import decode_result
 from .._error_text import RUN_HEADING, STACK_HEADING
 from .._json import Json, to_json
 from .._limits import ERROR_BYTES_MAX, RESULT_BYTES_MAX
-from .._working.message import to_reason
+from .._working.reasons import to_reason
 from ._task_api import InvalidTask, Status, Task, TaskError, TaskResult
 
 _SUMMARY_CHARACTERS_MAX = 500

@@ -132,7 +132,7 @@ def _find_step(message: BaseMessage[Any], name: str | None) -> str | None:
     if (workflow := message._workflow) is None:
         return None
     if (step := workflow.current_step) is not None:
-        version = workflow.journal.version_of(step)
+        version = workflow.journal.revision_of(step)
         return json.dumps(step, ensure_ascii=False)[1:-1] + (f"\n{version}" if version else "")
     if workflow.is_in_action and not name:
         # The threads of two steps would share a claim, and the second would skip its work.
