@@ -78,4 +78,4 @@ export type { SentMessage } from './sdk/sending/send_request.js';
 export type { CloseOptions } from './sdk/session/close_options.js';
 export type { TlsOptions } from './sdk/transport/connector.js';
 export { StepFailedError } from './sdk/workflows/errors.js';
-export type { RunOptions, StepContext, StepRetry } from './sdk/workflows/run_options.js';
+export type { RunOptions, StepContext, StepRetry, UndoContext, UndoOptions } from './sdk/workflows/run_options.js';

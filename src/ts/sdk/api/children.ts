@@ -12,7 +12,7 @@ import { toForwarded } from '../sending/ack_send.js';
 import { MESSAGE_NAMES, type Outgoing } from '../sending/outgoing.js';
 import type { BatchMessage, SendDestination } from '../sending/send_calls.js';
 import type { Action, Call } from '../workflows/call.js';
-import { asMistake, checkingArguments, mistake, StepFailedError } from '../workflows/errors.js';
+import { asExhausted, asMistake, checkingArguments, mistake, StepFailedError } from '../workflows/errors.js';
 import type { Execution } from '../workflows/execution.js';
 import type { WriteReply } from '../workflows/journal_writer.js';
 import { decodeValue } from '../workflows/values.js';
@@ -57,18 +57,24 @@ interface ChildrenPage {
 /** The value of the entry of an `invoke`. */
 interface InvokedJson extends Pick<StatusJson, 'reason' | 'result' | 'result_base64' | 'result_omitted'> {
   readonly outcome: ChildOutcome['outcome'] | 'timed_out';
+  /** Whether a dead child was refused, instead of having used up its attempts. */
+  readonly refused?: boolean;
 }
 
 /** The fields of a spawn that all of its parts share. */
 interface SpawnFields {
   readonly group: string | undefined;
-  readonly on_dead_child: 'wait' | undefined;
+  readonly on_dead_child: 'wait' | 'wait_unless_refused' | undefined;
   readonly invoke?: true;
   readonly timeout_ms?: number | undefined;
 }
 
-/** Checks the options that `spawn` and `invoke` share. The default is not sent, because older servers refuse its field. */
-export function toSpawnFields({ group, onDeadChild }: SpawnOptions): SpawnFields {
+/**
+ * Checks the options that `spawn` and `invoke` share. The default is not sent, because older servers refuse its field.
+ * With `has_undos`, a child whose attempts are used up makes its parent wait by default.
+ */
+export function toSpawnFields({ group, onDeadChild }: SpawnOptions, has_undos = false): SpawnFields {
+  if (onDeadChild === undefined && has_undos) return { group, on_dead_child: 'wait_unless_refused' };
   if (!['fail', 'wait'].includes(onDeadChild ?? 'fail'))
     throw mistake(`onDeadChild must be 'fail' or 'wait', not ${describeValue(onDeadChild)}`);
   return { group, on_dead_child: onDeadChild === 'wait' ? onDeadChild : undefined };
@@ -181,7 +187,7 @@ function checkChild(child: BatchMessage<unknown>, client = LENIENT): void {
 /** Converts the value of the entry of an `invoke` to the child's result. Throws `StepFailedError` if there is none. */
 export function toInvokeResult<Result>(step: string, text: string | undefined, client: Strictness): Result {
   const json = decodeValue<InvokedJson>(text);
-  const { outcome, reason, result_omitted } = json;
+  const { outcome, reason, result_omitted, refused } = json;
   if (outcome === 'acknowledged' && result_omitted === undefined) {
     const status = toResult<Result>(json);
     checkResult(status, json.result, client);
@@ -192,7 +198,9 @@ export function toInvokeResult<Result>(step: string, text: string | undefined, c
       ? ['result_omitted', `is acknowledged, but its result was not stored (${result_omitted})`]
       : [outcome, outcome === 'timed_out' ? 'has timed out' : `is ${outcome}`];
   const message = `the child of step "${step}" ${problem}${reason ? `: ${reason}` : ''}`;
-  throw new StepFailedError(step, { name: 'ChildFailedError', message, code });
+  const error = new StepFailedError(step, { name: 'ChildFailedError', message, code });
+  // Such a child has done its work, or a redrive may let it do so.
+  throw outcome === 'acknowledged' || (outcome === 'dead_lettered' && refused !== true) ? asExhausted(error) : error;
 }
 
 /** Converts the value of a join's entry. */

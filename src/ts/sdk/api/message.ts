@@ -11,15 +11,15 @@ import { LENIENT, type Strictness } from '../base/mistakes.js';
 import { OptionReader } from '../base/options.js';
 import type { DecodedBody } from '../formats/body.js';
 import type { RecordedStep } from '../formats/group_status.js';
-import type { MessageJson, ReceivedJson } from '../formats/wire.js';
-import type { Lease } from '../leases/lease.js';
+import { type MessageJson, type ReceivedJson, startOf } from '../formats/wire.js';
+import type { Lease, Settlement } from '../leases/lease.js';
 import { appendToLog, resultFields, toProgress, toReason } from '../leases/outcome.js';
 import { TransactionSends } from '../leases/transaction_sends.js';
 import type { MessageOptions } from '../sending/outgoing.js';
 import type { Session } from '../session/session.js';
-import { mistake } from '../workflows/errors.js';
-import { Execution } from '../workflows/execution.js';
+import { asExhausted, mistake } from '../workflows/errors.js';
 import type { WorkerState } from '../workflows/source.js';
+import { Workflow } from '../workflows/workflow.js';
 import { queueOf, type SendTarget } from './kind.js';
 import { toRecordedStep } from './status.js';
 import type { Step } from './step.js';
@@ -146,8 +146,8 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
    * restore or a replay sends the work again under a new `id`. Inside a step, use the step's key.
    */
   get idempotencyKey(): string {
-    const { id, work_id = id, steps } = this.#lease.json;
-    return messageKey(work_id, this.group, steps?.find(({ kind }) => kind === 'start')?.continuations ?? 0);
+    const { id, work_id = id } = this.#lease.json;
+    return messageKey(work_id, this.group, startOf(this.#lease.json)?.continuations ?? 0);
   }
 
   /** The steps that were recorded before this delivery, if there are any. */
@@ -158,20 +158,29 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
 
   /** The calls that make a handler a workflow: durable steps, waits and children. They need feature level 4. */
   get step(): Step {
-    if (this.#step !== undefined) return this.#step;
+    return this.#step ?? this.#openSteps();
+  }
+
+  /** @internal */
+  static stepOf<Body>(message: Message<Body>): Step {
+    return message.#step ?? message.#openSteps();
+  }
+
+  #openSteps(): Step {
     const { queue, group, id } = this;
     const { session, worker } = this.#from;
     const { work_id = id } = this.#lease.json;
     const source = { session, queue, group, id, work_id, worker, onFailure: this.#onFailure };
-    const execution = new Execution(source, this.#lease);
-    this.#lease.handler.execution = execution;
-    this.#step = newStep(execution, this.#lease);
+    const workflow = new Workflow(source, this.#lease);
+    this.#lease.handler.execution = workflow;
+    this.#step = newStep(workflow, this.#lease);
     return this.#step;
   }
 
   /**
    * Fires when the handler should stop. The `code` of its `reason` says why: `abort_requested`, `lease_lost`,
-   * `handler_timeout` or `closed`. Outside a worker, it fires once a call such as `extend` has learnt the reason.
+   * `handler_timeout` or `closed`. An abort does not fire it once a step with `undo` or `final` has begun.
+   * Outside a worker, it fires once a call such as `extend` has learnt the reason.
    */
   get signal(): AbortSignal {
     return this.#lease.signal;
@@ -183,6 +192,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
    * `sendOnAck` have no room.
    */
   ack(options?: AckOptions): Promise<void> {
+    if (this.#lease.handler.execution?.takeSettlement('ack', undefined)) return Promise.resolve();
     const problem = this.#lease.may_ack ? this.#lease.handler.findProblem() : undefined;
     if (problem !== undefined) return this.#watch(Promise.reject(problem.error));
     let fields: object | undefined;
@@ -214,7 +224,8 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
     }
     if (lease.handler.has_claim) {
       // A retry could find the claim committed, skip this call, and acknowledge the message without its follow-up.
-      throw new NonRetryableError('sendOnAck cannot follow inbox.claim: call outbox.send in the same transaction');
+      const problem = 'sendOnAck cannot follow inbox.claim: call outbox.send in the same transaction';
+      throw asExhausted(new NonRetryableError(problem));
     }
     if (lease.handler.sends?.length === ACK_SENDS_MAX)
       throw argumentError(`an ack may send at most ${ACK_SENDS_MAX} messages`);
@@ -236,7 +247,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
 
   /** Gives the message back without counting an attempt. */
   release(): Promise<void> {
-    return this.#giveBack(this.#lease.settle('release'));
+    return this.#giveBack(this.#settle('release'));
   }
 
   /** Like `release`, but the message and the later ones of its key wait for `delayMs`. */
@@ -285,7 +296,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
       this.#lease.noteFailure('nack', { reason: toReason(error) });
       throw error;
     }
-    return this.#lease.settle('release', { delay_ms: delayMs, hold: delayMs > 0 ? hold : undefined });
+    return this.#settle('release', { delay_ms: delayMs, hold: delayMs > 0 ? hold : undefined });
   }
 
   async #progress(value: unknown): Promise<void> {
@@ -307,7 +318,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
       this.#lease.noteFailure('nack', { delay_ms, reason: reason ?? toReason(error), dead: dead === true });
       throw error;
     }
-    return this.#lease.settle('nack', { delay_ms: delayMs, reason, dead });
+    return this.#settle('nack', { delay_ms: delayMs, reason, dead });
   }
 
   #readNack(options: NackOptions): NackOptions {
@@ -325,6 +336,12 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   async #extend(leaseMs: number | undefined): Promise<void> {
     checkRange('leaseMs', leaseMs, 1, LEASE_MS_MAX);
     return this.#lease.extend(leaseMs);
+  }
+
+  /** While a workflow is being undone, its handler runs only to declare the undos, and cannot end the lease. */
+  #settle(action: Settlement, fields?: object): Promise<void> {
+    const is_taken = this.#lease.handler.execution?.takeSettlement(action, fields);
+    return is_taken ? Promise.resolve() : this.#lease.settle(action, fields);
   }
 
   #giveBack(call: Promise<void>): Promise<void> {

@@ -67,6 +67,7 @@ import {
   type LeaseOptions,
   type MessageHandler,
   readPrefetch,
+  readVersion,
   type Worker,
   type WorkOptions,
 } from './worker_options.js';
@@ -115,6 +116,7 @@ const WORK_KINDS = {
   onError: 'function',
   onDeadLetter: 'function',
   leaseThread: 'boolean',
+  version: 'number',
   ...LEASE_KINDS,
 } as const;
 const RECEIVE_OPTIONS = new OptionReader<ReceiveOptions>('receive', {
@@ -319,9 +321,14 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
     checkRange('concurrency', options.concurrency, 1, CONCURRENCY_MAX);
     checkAbortMode(options.onAbort, this.#session);
     const prefetch = readPrefetch(options.prefetch, this.#session);
+    const version = readVersion(options.version, this.#session);
     this.#session.checkUsable();
     for (const each of own_handlers) work_listeners.get(each)?.(this.#session, this.name);
-    return this.#workers.work({ session: this.#session, queue: this.name, decode }, handler, { ...options, prefetch });
+    return this.#workers.work({ session: this.#session, queue: this.name, decode }, handler, {
+      ...options,
+      prefetch,
+      version,
+    });
   }
 
   /**
@@ -345,7 +352,8 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
       queue: this.name,
       decode: (json: MessageJson) => this.#format.decode(json),
     };
-    return this.#workers.workBatch(source, handler, { ...read, size, waitMs, concurrency });
+    const version = readVersion(read.version, this.#session);
+    return this.#workers.workBatch(source, handler, { ...read, size, waitMs, concurrency, version });
   }
 
   /** Leases messages. The caller must settle or extend each one before its lease expires. */

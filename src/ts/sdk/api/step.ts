@@ -4,7 +4,7 @@
  * docs/internals/workflows.md has the states and events.
  */
 
-import type { RunOptions, StepContext } from '../workflows/run_options.js';
+import type { RunOptions, StepContext, UndoOptions } from '../workflows/run_options.js';
 import type { ChildMessage, JoinResult } from './children.js';
 import type { SendTarget } from './kind.js';
 
@@ -56,13 +56,17 @@ export interface SpawnOptions {
   /**
    * With `'wait'`, a child that is a dead letter counts as unfinished until it is redriven and ends, or is dropped. That
    * needs feature level 7.
-   * @default 'fail'
+   * @default 'fail'. An `invoke` in a workflow with undos waits, unless its child was refused.
    */
   readonly onDeadChild?: 'fail' | 'wait' | undefined;
 }
 
-/** Options of `Step.invoke`: those of the child's message, its group, and the limit of the wait for it. */
-export interface InvokeOptions extends Omit<ChildMessage, 'body'>, SpawnOptions, WaitOptions {}
+/** Options of `Step.invoke`: those of the child's message, its group, the limit of the wait for it, and its undo. */
+export interface InvokeOptions<Result = unknown>
+  extends Omit<ChildMessage, 'body'>,
+    SpawnOptions,
+    WaitOptions,
+    UndoOptions<Result> {}
 
 /** The signal that has ended a `Step.waitForAny`. */
 export interface ReceivedSignal<Value = unknown> {
@@ -84,7 +88,7 @@ export interface Step {
   run<Value>(
     name: string,
     action: (context: StepContext) => Value,
-    options?: RunOptions,
+    options?: RunOptions<NoInfer<AsJson<Awaited<Value>>>>,
   ): Promise<AsJson<Awaited<Value>>>;
   /** Waits for up to 366 days. A negative duration counts as 0. `Queue.reschedule` moves the end. */
   sleep(name: string, durationMs: number): Promise<void>;
@@ -122,13 +126,18 @@ export interface Step {
     name: string,
     queue: SendTarget<Input, Body, Result>,
     body: NoInfer<Input>,
-    options?: InvokeOptions,
+    options?: InvokeOptions<NoInfer<Result>>,
   ): Promise<Result>;
   /**
    * Ends this run as a return would, and then starts the handler again with an empty journal. The message keeps its id
    * and its unread signals, and those of `sendOnAck` are sent. It needs feature level 5.
    */
   continueAsNew(value?: unknown): Promise<never>;
+  /**
+   * The worker's `version` under which this workflow, or its latest `continueAsNew`, began. It is 0 if that worker had
+   * none. Branch on it where a deployment renames, inserts or removes a step.
+   */
+  readonly version: number;
   /** The value of the latest `continueAsNew`, of up to 1 MiB as JSON. It is undefined before the first. */
   readonly carried: ReturnType<typeof JSON.parse>;
 }

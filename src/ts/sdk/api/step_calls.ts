@@ -4,19 +4,27 @@ import { asNumber } from '../../common/options/option_values.js';
 import { describeValue } from '../../common/text/describe.js';
 import { argumentError } from '../base/errors.js';
 import { AWAITED_SIGNALS_MAX, checkRange, DELAY_MS_MAX, STEP_VALUE_BYTES_MAX } from '../base/limits.js';
-import { isReportedMistake } from '../base/mistakes.js';
+import { isReportedMistake, STRICT } from '../base/mistakes.js';
 import { OptionReader } from '../base/options.js';
 import { checkIntegers } from '../formats/rounded_integers.js';
 import { formatInstant } from '../formats/wire.js';
 import type { Lease } from '../leases/lease.js';
 import { copyOptions } from '../sending/outgoing.js';
 import type { Call } from '../workflows/call.js';
-import { asMistake, checkingArguments, isRefusal, toStepFailure } from '../workflows/errors.js';
-import type { Execution } from '../workflows/execution.js';
+import {
+  asExhausted,
+  asMistake,
+  checkingArguments,
+  isMistake,
+  isRefusedSpawn,
+  toStepFailure,
+} from '../workflows/errors.js';
 import type { EntryJson } from '../workflows/journal.js';
 import { runStep } from '../workflows/run_step.js';
+import { findDeclaration } from '../workflows/undos/declaration.js';
 import { checkName, decodeValue, encodeValue } from '../workflows/values.js';
 import type { WaitFields } from '../workflows/waits.js';
+import type { Workflow } from '../workflows/workflow.js';
 import { spawnChildren, toInvokeResult, toJoinResult, toSpawnFields } from './children.js';
 import type { InvokeOptions, JoinOptions, SpawnOptions, Step, WaitOptions } from './step.js';
 
@@ -24,13 +32,14 @@ const SPAWN_OPTIONS = new OptionReader<SpawnOptions>('spawn', { group: 'value', 
 const WAIT_OPTIONS = new OptionReader<WaitOptions>('wait', { timeoutMs: 'number' }, 'refuse');
 const JOIN_OPTIONS = new OptionReader<JoinOptions>('wait', { timeoutMs: 'number', spawn: 'value' }, 'refuse');
 // biome-ignore format: the short entries share lines.
-const INVOKE_OPTIONS = new OptionReader<InvokeOptions>('invoke', {
+const INVOKE_OPTIONS = new OptionReader<InvokeOptions<never>>('invoke', {
   group: 'value', timeoutMs: 'number', key: 'value', headers: 'value', delayMs: 'value', deliverAt: 'value',
-  retry: 'value', priority: 'value', tenant: 'value', onDeadChild: 'value',
+  retry: 'value', priority: 'value', tenant: 'value', onDeadChild: 'value', undo: 'function', final: 'boolean',
 }, 'refuse');
 
 /** Returns the `step` of one delivery. */
-export function newStep(execution: Execution, lease: Lease): Step {
+export function newStep(workflow: Workflow, lease: Lease): Step {
+  const { execution } = workflow;
   const { session } = execution.source;
   const readValue = (text: string | undefined) =>
     failingForGood(lease, () => {
@@ -40,19 +49,25 @@ export function newStep(execution: Execution, lease: Lease): Step {
   const wait = (getFields: () => WaitFields) => (call: Call) => execution.wait(call, checkingArguments(getFields));
   return {
     run: (name, action, options) =>
-      execution.start(name, 'run', (call) => runStep(execution, call, action, options), readValue),
+      workflow.start(
+        name,
+        'run',
+        (call) => runStep(execution, call, action, options),
+        readValue,
+        findDeclaration(options),
+      ),
     sleep(name, durationMs) {
       const duration_ms = asNumber(durationMs ?? Number.NaN) as number;
       const sleep = wait(() => ({ for: 'time', timeout_ms: toDuration('durationMs', duration_ms) }));
-      return execution.start(name, 'sleep', sleep, decodeValue<undefined>);
+      return workflow.start(name, 'sleep', sleep, decodeValue<undefined>);
     },
     sleepUntil(name, date) {
       const sleep = wait(() => ({ for: 'time', until: formatInstant('date', date, session) }));
-      return execution.start(name, 'sleep', sleep, decodeValue<undefined>);
+      return workflow.start(name, 'sleep', sleep, decodeValue<undefined>);
     },
     waitFor(name, options) {
       const receive = wait(() => ({ for: 'signal', timeout_ms: timeoutOf(WAIT_OPTIONS.read(options)) }));
-      return execution.start(name, 'signal', receive, readValue);
+      return workflow.start(name, 'signal', receive, readValue);
     },
     waitForAny(name, signalNames, options) {
       const receive = wait(() => ({
@@ -60,7 +75,7 @@ export function newStep(execution: Execution, lease: Lease): Step {
         signals: toSignals(signalNames),
         timeout_ms: timeoutOf(WAIT_OPTIONS.read(options)),
       }));
-      return execution.start(name, 'any_signal', receive, readValue);
+      return workflow.start(name, 'any_signal', receive, readValue);
     },
     spawn(name, queue, messages, options) {
       const spawn = async (call: Call): Promise<EntryJson> => {
@@ -68,7 +83,7 @@ export function newStep(execution: Execution, lease: Lease): Step {
         const { count = 0, index } = await spawnChildren(execution, call, queue, messages, fields);
         return { name, kind: 'spawn', value: String(count), index };
       };
-      return execution.start(name, 'spawn', spawn, Number);
+      return workflow.start(name, 'spawn', spawn, Number);
     },
     join(name, options) {
       const join = wait(() => {
@@ -77,25 +92,33 @@ export function newStep(execution: Execution, lease: Lease): Step {
         return { for: 'children', spawn: read.spawn, timeout_ms: timeoutOf(read) };
       });
       const spawn = options?.spawn ?? undefined;
-      return execution.start(name, 'join', join, (text) => toJoinResult(execution, text, spawn));
+      return workflow.start(name, 'join', join, (text) => toJoinResult(execution, text, spawn));
     },
     invoke(name, queue, body, options) {
       const invoke = async (call: Call): Promise<EntryJson> => {
         if (execution.journal.hasInvoked(name)) return execution.awaitChild(call);
-        const read = checkingArguments(() => INVOKE_OPTIONS.read(options));
+        const read = checkingArguments(() => readInvokeOptions(options));
         const fields = {
-          ...toSpawnFields(read),
+          ...toSpawnFields(read, workflow.starts.expects_undos),
           invoke: true,
           timeout_ms: checkingArguments(() => timeoutOf(read)),
         } as const;
         const child = { body, ...checkingArguments(() => copyOptions(read, session)) };
         await spawnChildren(execution, call, queue, [child], fields).catch((error: unknown) => {
-          throw isRefusal(error) ? toStepFailure(name, error) : error;
+          if (!isRefusedSpawn(error)) throw error;
+          throw isMistake(error) ? asExhausted(toStepFailure(name, error)) : toStepFailure(name, error);
         });
         return execution.awaitChild(call);
       };
-      return execution.start(name, 'invoke', invoke, (text) =>
-        failingForGood(lease, () => toInvokeResult<never>(name, text, session)),
+      const readResult = (text?: string) => failingForGood(lease, () => toInvokeResult<never>(name, text, session));
+      const declaration = findDeclaration(options);
+      // The limit of the wait for a child says nothing about the duration of its undo.
+      return workflow.start(
+        name,
+        'invoke',
+        invoke,
+        readResult,
+        declaration && { ...declaration, timeoutMs: undefined },
       );
     },
     continueAsNew(value) {
@@ -104,8 +127,9 @@ export function newStep(execution: Execution, lease: Lease): Step {
           call,
           checkingArguments(() => encodeValue('continueAsNew', value, STEP_VALUE_BYTES_MAX, session)),
         );
-      return execution.start('continueAsNew', 'continue', restart, decodeValue<never>);
+      return workflow.start('continueAsNew', 'continue', restart, decodeValue<never>);
     },
+    version: workflow.version.number,
     carried: readValue(execution.journal.carried),
   };
 }
@@ -118,6 +142,12 @@ function failingForGood<Value>(lease: Lease, read: () => Value): Value {
     if (isReportedMistake(error)) lease.handler.fatal_error ??= asMistake(error);
     throw error;
   }
+}
+
+function readInvokeOptions(options: InvokeOptions<never> | undefined): InvokeOptions<never> {
+  const read = INVOKE_OPTIONS.read(options, STRICT);
+  if (typeof (read.final ?? false) === 'boolean') return read;
+  throw argumentError(`final must be true or false, not ${describeValue(read.final)}`);
 }
 
 function toSignals(names: readonly string[]): string[] {

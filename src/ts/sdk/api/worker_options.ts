@@ -69,10 +69,16 @@ export interface WorkOptions<Body = unknown> extends LeaseOptions {
   /**
    * What `Queue.abort` does to a workflow. With `signal`, it ends one that waits, and fires `message.signal` of one that
    * runs. With `throw`, the next step or wait fails once with the code `abort_requested`, so that a `catch` can clean up.
-   * That needs feature level 5.
+   * That needs feature level 5. Once a step with `undo` or `final` has begun, this option has no effect.
    * @default 'signal'
    */
   readonly onAbort?: 'signal' | 'throw' | undefined;
+  /**
+   * The version of the handler's steps, as an integer from 0. A workflow keeps the one under which it began, as
+   * `step.version`. The worker postpones a workflow that began under a later one. A value above 0 needs feature level 8.
+   * @default 0
+   */
+  readonly version?: number | undefined;
   /** Closes the worker. */
   readonly signal?: AbortSignal | undefined;
   /**
@@ -124,6 +130,16 @@ export function readPrefetch(prefetch: number | undefined, client: Strictness): 
   if (given === undefined || given === '') return undefined;
   if (typeof given === 'number' && Number.isInteger(given) && given >= 0 && given <= PREFETCH_MAX) return given;
   return ignoreOption('prefetch', given, `an integer from 0 to ${PREFETCH_MAX}`, client);
+}
+
+const VERSION_MAX = 2 ** 31 - 1;
+
+/** Checks the option `version`. As with `prefetch`, a program may have a value of its own under that name. */
+export function readVersion(version: number | undefined, client: Strictness): number | undefined {
+  const given: unknown = version;
+  if (given === undefined || given === '') return undefined;
+  if (typeof given === 'number' && Number.isInteger(given) && given >= 0 && given <= VERSION_MAX) return given;
+  return ignoreOption('version', given, `an integer from 0 to ${VERSION_MAX}`, client);
 }
 
 /** Reads the option `leaseThread`. A lenient client takes the default for a wrong value. */

@@ -41,11 +41,26 @@ export interface StepJson {
   readonly at: string;
   /** The failed attempts of a `retry`. */
   readonly attempts?: number;
-  /** Only a `start` has these four. */
+  /** The name of the outermost step around a nested one. */
+  readonly outer?: string;
+  /** Only a `start` has the remaining fields. */
   readonly generation?: number;
   readonly continuations?: number;
   readonly repeats?: readonly { readonly name_hash: string; readonly count: number }[];
   readonly abort_requested?: boolean;
+  /** The names of the steps that have a start record. */
+  readonly begun?: readonly string[];
+  readonly has_undos?: boolean;
+  readonly undoing?: boolean;
+  /** It is absent if the workflow has not begun. */
+  readonly version?: number;
+  /** Whether the journal has a finished step, and no step began beside another. */
+  readonly is_sequential?: boolean;
+}
+
+/** The entry of a delivery that describes its workflow as a whole, if it has one. */
+export function startOf({ steps }: ReceivedJson): StepJson | undefined {
+  return steps?.find(({ kind }) => kind === 'start');
 }
 
 /** The status of a message in one group. */

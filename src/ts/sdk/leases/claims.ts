@@ -1,6 +1,6 @@
 /** What the calls of `inbox.claim` mean for the settlement of their message. */
 import { argumentError } from '../base/errors.js';
-import type { StepAction } from './workflow_run.js';
+import type { Problem, StepAction } from './workflow_run.js';
 
 /** One call of `inbox.claim`. */
 export interface ClaimCall {
@@ -8,9 +8,6 @@ export interface ClaimCall {
   readonly key: string;
   readonly action: StepAction | undefined;
 }
-
-/** An error, in an object because any value can be thrown. */
-type Problem = { readonly error: unknown };
 
 /** The claims of one delivery. */
 export class Claims {

@@ -39,6 +39,10 @@ export class HandlerState {
   step_clock: StepClock | undefined;
   /** Names the running call that a suspension would leave unfinished. */
   cannot_wait_in: 'inbox.once' | 'workBatch' | undefined;
+  /** Gets the notices of an abort in place of the signal, in a workflow that has undos. */
+  takeAbort: (() => void) | undefined;
+  /** Delays the nack of a child's dead letter that is no refusal. Resolves to whether the server has learnt that. */
+  before_nack: Promise<boolean> | undefined;
 
   // The inbox sets these.
 

@@ -99,7 +99,7 @@ export class Lease {
   readonly json: ReceivedJson;
   /** The duration with which the server granted the lease. */
   readonly lease_ms: number;
-  /** What the handler has done so far. The lease itself reads only `sends` and `log_tail`. */
+  /** What the handler has done so far. The lease itself reads only what a settlement or an abort needs. */
   readonly handler = new HandlerState();
   /** Set while the lease thread knows the lease. That thread extends or releases it if the event loop is blocked. */
   row: LeaseRow | undefined;
@@ -420,7 +420,7 @@ export class Lease {
     this.#fields = fields;
     this.#outcome = undefined;
     if (action === 'nack') this.#nack = fields;
-    const { sends, log_tail } = this.handler;
+    const { sends, log_tail, before_nack } = this.handler;
     const has_sends = action === 'ack' && sends !== undefined;
     const request: SettleRequest = { action, has_sends, body: fields, is_unknown: false };
     if (has_sends) {
@@ -429,6 +429,10 @@ export class Lease {
     }
     if (action === 'nack' && log_tail !== undefined) {
       request.body = { ...fields, reason: withLog(this.#nack?.reason || NO_REASON, log_tail) };
+    }
+    if (action === 'nack' && before_nack !== undefined) {
+      void this.#nackAfter(before_nack, request);
+      return;
     }
     this.#send(request);
     const hold = holdOf(fields);
@@ -445,6 +449,12 @@ export class Lease {
       this.#end(request, cause instanceof PhxQueueError ? cause : argumentError(describeError(cause), cause));
     if (sends.some((send) => send instanceof Promise)) Promise.all(sends).then(sendEncoded, fail);
     else sendEncoded(sends);
+  }
+
+  /** A server that has missed the note would take the dead letter for a refusal, so the attempt then only fails. */
+  async #nackAfter(note: Promise<boolean>, request: SettleRequest): Promise<void> {
+    if (!(await note)) request.body = { ...request.body, dead: false };
+    this.#send(request);
   }
 
   #send(request: SettleRequest): void {
@@ -559,6 +569,7 @@ export class Lease {
   notify(notice: 'abort_requested' | 'revoked'): void {
     if (this.settlement !== undefined || this.abort_reason !== undefined) return;
     if (notice === 'revoked') this.#noteLoss(new PhxQueueError('lease_lost', 'the server has revoked the lease'));
+    else if (this.handler.takeAbort !== undefined) this.handler.takeAbort();
     else this.#openSignals().requestAbort();
   }
 

@@ -1,5 +1,18 @@
-/** What workers and the inbox need to know of a workflow. `Execution` and `Action` in `workflows/` implement it. */
+/** What workers and the inbox need to know of a workflow. `Workflow` and `Action` in `workflows/` implement it. */
 import type { PhxQueueError } from '../base/errors.js';
+
+/** An error, in an object because any value can be thrown. */
+export interface Problem {
+  readonly error: unknown;
+}
+
+/** The end of a workflow's undos. */
+export interface Undone {
+  /** The reason for the dead letter that the worker must make. It is undefined if the lease has ended. */
+  readonly reason: string | undefined;
+  /** The refusal that has started the undos, if the handler has thrown it in this run. */
+  readonly failure: Problem | undefined;
+}
 
 /** One run of a handler that has used `message.step`. */
 export interface WorkflowRun {
@@ -21,6 +34,12 @@ export interface WorkflowRun {
   isAbort(error: unknown): boolean;
   /** Whether every later run would end with this error too, so that a retry is useless. */
   isLasting(error: unknown): boolean;
+  /** Whether the undos take the place of the ack, or of the nack for the handler's `failure`. */
+  mustUndo(failure?: Problem): boolean;
+  /** Runs the undos. It rejects with an error that fails the attempt. */
+  undo(failure?: Problem): Promise<Undone>;
+  /** Takes a settlement that the handler calls, and returns true, if the undos decide how the lease ends. */
+  takeSettlement(action: 'ack' | 'nack' | 'release', fields: object | undefined): boolean;
 }
 
 /** The application's code inside one attempt of a step. */

@@ -15,7 +15,7 @@ const CHECK_MS_PER_CALLER = 5;
 const RETRY_MS_PER_CALLER = 25;
 const RETRY_MS_MAX = 30_000;
 const SETTLEMENT = /\/(ack|nack|extend|release)$/;
-const STEP = /\/(steps|step-failures|running-steps|spawn|suspend|continue)$/;
+const STEP = /\/(steps|step-failures|running-steps|spawn|suspend|continue|undo)$/;
 
 /** A slot that a caller has got. */
 export interface Slot {

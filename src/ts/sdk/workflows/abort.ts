@@ -82,7 +82,7 @@ export class Abort {
   /** Takes the server's word that an abort is still to be thrown. */
   noteReported(): void {
     if (this.#state === 'thrown') return;
-    this.#state = 'reported';
+    if (this.#lease.handler.takeAbort === undefined) this.#state = 'reported';
     this.#lease.notify('abort_requested');
   }
 

@@ -3,6 +3,7 @@
 import { errorMessage } from '../../errors.js';
 import { argumentError, type PhxQueueError } from '../base/errors.js';
 import type { Lease } from '../leases/lease.js';
+import type { Problem } from '../leases/workflow_run.js';
 import type { Call } from './call.js';
 import { checkingArguments, isMistake, mistake } from './errors.js';
 import { type FailureLog, isFinal, isKept } from './failure_log.js';
@@ -14,9 +15,6 @@ import { checkName } from './values.js';
 
 /** The kinds of entries that stand for a value. A worker of a later release may record others. */
 const VALUE_KINDS: readonly string[] = ['run', 'spawn', 'sleep', 'signal', 'any_signal', 'join', 'invoke'];
-
-/** An error, in an object because any value can be thrown. */
-type Problem = { readonly error: unknown };
 
 /** How a handler has ended without an error, in the words of a message. */
 type End = 'returned' | 'called continueAsNew';

@@ -1,13 +1,15 @@
 /** The fields of an error that a journal keeps. docs/internals/workflows.md has their format. */
 import { ERROR_FIELDS_BYTES_MAX } from '../base/limits.js';
 
+/** The field that marks an error which is no refusal. A part of the record would make older nodes refuse it. */
+const EXHAUSTED = 'phxqueue:exhausted';
 /** A record has these apart from the other fields, or must not have them. */
-const RESERVED: readonly string[] = ['name', 'message', 'code', 'step', 'stack', 'constructor', '__proto__'];
+const RESERVED: readonly string[] = ['name', 'message', 'code', 'step', 'stack', 'constructor', '__proto__', EXHAUSTED];
 /** The most fields of one object that are looked at. */
 const FIELDS_MAX = 256;
 
 /** Returns the JSON text of an error's primitive fields and getters, and of the numbers and booleans one level down. */
-export function encodeFields(error: unknown): string | undefined {
+export function encodeFields(error: unknown, is_exhausted = false): string | undefined {
   if (typeof error !== 'object' || error === null) return undefined;
   const all = new Set([...Object.getOwnPropertyNames(error), ...gettersOf(error)]);
   const names = [...all].filter((name) => !RESERVED.includes(name));
@@ -17,12 +19,18 @@ export function encodeFields(error: unknown): string | undefined {
   });
   // A long text must not displace a status. Nor must the cause that a `StepFailedError` adds to the original's fields.
   members.sort((a, b) => Number(a.name === 'cause') - Number(b.name === 'cause') || a.text.length - b.text.length);
+  if (is_exhausted) members.unshift({ name: EXHAUSTED, text: `"${EXHAUSTED}":true` });
   let bytes = 1;
   const kept = members.filter(({ text }) => {
     bytes += Buffer.byteLength(text) + 1;
     return bytes <= ERROR_FIELDS_BYTES_MAX;
   });
   return kept.length > 0 ? `{${kept.map(({ text }) => text).join()}}` : undefined;
+}
+
+/** Whether the fields of a record say that its error is no refusal. */
+export function hasExhaustedMark(text: string | undefined): boolean {
+  return typeof text === 'string' && Object(JSON.parse(text))[EXHAUSTED] === true;
 }
 
 /** Gives an error the fields of a record. It keeps a cause that it has. */

@@ -12,7 +12,7 @@ import {
 } from '../base/errors.js';
 import { ERROR_BYTES_MAX } from '../base/limits.js';
 import { findClass, identifyClass, mayBeMinified } from './error_classes.js';
-import { encodeFields, restoreClass, restoreFields } from './error_fields.js';
+import { encodeFields, hasExhaustedMark, restoreClass, restoreFields } from './error_fields.js';
 
 /** The most characters in the name or the code of a recorded error. */
 const LABEL_LENGTH_MAX = 256;
@@ -45,6 +45,9 @@ const records = shared('error records', new WeakMap<object, ErrorSummary>());
 /** The recorded errors for which `instanceof` may have given another answer than for their originals. */
 const uncertain = new WeakSet<Error>();
 
+/** The errors that are no refusal although they are a `NonRetryableError`. */
+const exhausted = shared('exhausted errors', new WeakSet<object>());
+
 /**
  * The final failure of a workflow's step. It has the `name`, `message`, `code` and other primitive fields of the original
  * error, which are the same in every run. A handler that ends with it makes its message a dead letter at once, unless
@@ -64,6 +67,7 @@ export class StepFailedError extends NonRetryableError {
     this.code = code;
     restoreFields(this, summary.fields);
     records.set(this, summary);
+    if (hasExhaustedMark(summary.fields)) exhausted.add(this);
     matchOriginalClasses(this, summary);
   }
 }
@@ -129,7 +133,7 @@ export function summarize(error: unknown): ErrorSummary {
     message: cutText(text.toWellFormed(), ERROR_BYTES_MAX),
     code: typeof code === 'string' ? toLabel(code) : Number.isFinite(code) ? Number(code) : undefined,
     type: toLabel(subclassesOf(error).join(' ')) || undefined,
-    fields: encodeFields(error),
+    fields: encodeFields(error, isExhausted(error)),
     class_id: classIdOf(error),
   };
 }
@@ -170,15 +174,26 @@ export function isMistake(error: unknown): error is PhxQueueError {
   return error instanceof PhxQueueError && (mistakes.has(error) || isPartlyCommitted(error));
 }
 
+/** Marks a `NonRetryableError` that stands for used-up attempts or for a mistake, and so starts no undos. Returns it. */
+export function asExhausted<Thrown extends Error>(error: Thrown): Thrown {
+  exhausted.add(error);
+  return error;
+}
+
+/** Whether an error has that mark. Its record keeps the mark for later runs. */
+export function isExhausted(error: unknown): boolean {
+  return exhausted.has(Object(error));
+}
+
 /** Marks the error of a request to store children if the server has refused those children. Returns whether it has. */
-export function noteRefusal(error: PhxQueueError): boolean {
+export function noteRefusedSpawn(error: PhxQueueError): boolean {
   const is_refusal = !error.outcomeUnknown && (mistakes.has(error) || REFUSAL_CODES.includes(error.code));
   if (is_refusal) refusals.add(error);
   return is_refusal;
 }
 
 /** Whether the server has refused children with this error. A later run might store them, unless the failure is recorded. */
-export function isRefusal(error: unknown): error is PhxQueueError {
+export function isRefusedSpawn(error: unknown): error is PhxQueueError {
   return error instanceof PhxQueueError && refusals.has(error);
 }
 

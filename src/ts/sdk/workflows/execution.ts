@@ -3,7 +3,6 @@ import { isFull, isNonRetryable, PhxQueueError } from '../base/errors.js';
 import { ConditionVariable, endOfTurn, oncePerTurn } from '../base/waiting.js';
 import type { Lease } from '../leases/lease.js';
 import { StepClock } from '../leases/step_clock.js';
-import type { WorkflowRun } from '../leases/workflow_run.js';
 import { Abort, abortFailure, isAbortError } from './abort.js';
 import { Actions } from './actions.js';
 import { BranchGuard, divergenceError } from './branch_guard.js';
@@ -13,10 +12,10 @@ import {
   type ErrorSummary,
   fromRecord,
   isMistake,
-  isRefusal,
+  isRefusedSpawn,
   isTooOld,
   type NextCall,
-  noteRefusal,
+  noteRefusedSpawn,
   StepFailedError,
 } from './errors.js';
 import { FailureLog, isFinal, isKept } from './failure_log.js';
@@ -38,7 +37,15 @@ import { decodeValue } from './values.js';
 import { type Pending, toSuspension, type WaitFields, Waits } from './waits.js';
 
 /** Does the work of a step that is not recorded yet, and resolves to its new entry. */
-type Perform = (call: Call) => Promise<EntryJson>;
+export type Perform = (call: Call) => Promise<EntryJson>;
+
+/** How the layer above the steps takes part in a run. */
+export interface ExecutionHooks {
+  /** Whether the run stops at the handler's next unrecorded call or failure, because its undos are due. */
+  readonly must_stop: boolean;
+  /** Returns a promise if an action of the handler must wait for something. It rejects if the action must not start. */
+  beforeAction(call: Call): Promise<void> | undefined;
+}
 
 /** A call of `continueAsNew`, with the JSON text of its value. */
 interface Restart {
@@ -48,19 +55,20 @@ interface Restart {
   readonly rejecters: ((error: unknown) => void)[];
 }
 
-/** Schedules the steps of one delivery. */
-export class Execution implements WorkflowRun {
+/** Schedules the steps of one delivery. Its methods for the worker have their comments in `WorkflowRun`. */
+export class Execution {
   readonly source: StepSource;
   readonly journal: Journal;
   readonly actions: Actions;
+  readonly writer: JournalWriter;
+  readonly stop: Stop;
   readonly #lease: Lease;
-  readonly #writer: JournalWriter;
+  readonly #hooks: ExecutionHooks;
   readonly #order: OutcomeOrder;
   readonly #failures: FailureLog;
   readonly #abort: Abort;
   readonly #rules: CallRules;
   readonly #branches: BranchGuard;
-  readonly #stop: Stop;
   readonly #starts: StepStarts;
   readonly #reaction: ReactionTimer;
   readonly #waits = new Waits();
@@ -88,7 +96,7 @@ export class Execution implements WorkflowRun {
   /** Set once the handler has ended, and nothing that it has left behind runs any more. */
   #is_finished = false;
 
-  constructor(source: StepSource, lease: Lease) {
+  constructor(source: StepSource, lease: Lease, hooks: ExecutionHooks) {
     const journal = new Journal(lease.json.steps);
     const abort = new Abort(lease, source.worker?.throws_abort === true, journal.has_abort);
     const listener = { onIdle: () => this.#scheduleIfNeeded(), onAbort: () => abort.noteReported() };
@@ -97,18 +105,19 @@ export class Execution implements WorkflowRun {
     this.journal = journal;
     this.actions = new Actions(source, lease);
     this.#lease = lease;
+    this.#hooks = hooks;
     this.#delivered_entries = journal.size;
     this.#abort = abort;
     this.#has_caught_abort =
       abort.is_enabled &&
       (lease.json.steps ?? []).some(({ kind, value }) => kind === 'failure' && isAbortError(decodeValue(value)));
-    this.#writer = new JournalWriter(source, lease, lease.handler.step_clock, journal.generation, listener);
+    this.writer = new JournalWriter(source, lease, lease.handler.step_clock, journal.generation, listener);
     this.#starts = new StepStarts(journal);
     this.#order = new OutcomeOrder(journal);
-    this.#failures = new FailureLog({ journal, abort, writer: this.#writer, order: this.#order });
+    this.#failures = new FailureLog({ journal, abort, writer: this.writer, order: this.#order });
     this.#rules = new CallRules(source, lease, this.#failures);
-    this.#branches = new BranchGuard(journal, this.#writer, lease.handler.step_clock);
-    this.#stop = new Stop(source, lease, () => this.#recordFailures());
+    this.#branches = new BranchGuard(journal, this.writer, lease.handler.step_clock);
+    this.stop = new Stop(source, lease, () => this.#recordFailures());
     this.#reaction = new ReactionTimer(lease.handler.step_clock, this.#schedule);
   }
 
@@ -122,7 +131,7 @@ export class Execution implements WorkflowRun {
 
   /** The message's attempt, which a new entry resets. */
   get attempt(): number {
-    const is_reset = this.journal.size > this.#delivered_entries || this.#writer.has_reset_attempts;
+    const is_reset = this.journal.size > this.#delivered_entries || this.writer.has_reset_attempts;
     return is_reset ? 1 : this.#lease.json.attempt;
   }
 
@@ -131,7 +140,7 @@ export class Execution implements WorkflowRun {
   }
 
   get #has_journal(): boolean {
-    return this.#writer.has_written || Boolean(this.#lease.json.steps?.length);
+    return this.writer.has_written || Boolean(this.#lease.json.steps?.length);
   }
 
   get #is_last_attempt(): boolean {
@@ -179,7 +188,7 @@ export class Execution implements WorkflowRun {
     if (awaited !== undefined || this.#is_leaving || this.#may_replay_abort)
       return this.#beginLater(call, work, preparing);
     try {
-      return work(this.#admit(call));
+      return this.#startAction(call, work);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -198,7 +207,7 @@ export class Execution implements WorkflowRun {
   /** Resolves to the entry of a sleep, a join or a wait for signals. Until then, the message may be suspended. */
   wait(call: Call, fields: WaitFields): Promise<EntryJson> {
     this.#rules.checkWait(call, this.#waits.wait?.call);
-    if (this.#stop.error !== undefined) throw this.#stop.error;
+    if (this.stop.error !== undefined) throw this.stop.error;
     if (this.#is_ending) this.#rules.noteSkipped(call);
     return this.#waits.untilFinished(call, fields);
   }
@@ -217,7 +226,7 @@ export class Execution implements WorkflowRun {
 
   /** Ends the run like a return, but with a new journal in place of the ack. The promise rejects only if that fails. */
   continueAsNew(call: Call, value: string | undefined): Promise<never> {
-    if (this.#stop.error !== undefined) throw this.#stop.error;
+    if (this.stop.error !== undefined) throw this.stop.error;
     this.#open.delete(call);
     this.#skipWait();
     this.#restart ??= { call, value, rejecters: [] };
@@ -227,14 +236,14 @@ export class Execution implements WorkflowRun {
 
   /** Makes a request for a call. If the server neither confirms nor refuses it, the run stops. */
   write(route: Route, fields: object): Promise<WriteReply> {
-    return this.#writer.write(route, fields).catch((error: unknown) => {
+    return this.writer.write(route, fields).catch((error: unknown) => {
       throw this.#stopUnlessRefused(route, error);
     });
   }
 
   /** Like `write`, but sends the `older` fields instead to a server that is too old for `fields`. */
   writeEither(route: Route, fields: object, older: object): Promise<WriteReply> {
-    return this.#writer.write(route, fields).catch((error: unknown) => {
+    return this.writer.write(route, fields).catch((error: unknown) => {
       if (error instanceof PhxQueueError && isTooOld(error)) return this.write(route, older);
       throw this.#stopUnlessRefused(route, error);
     });
@@ -247,17 +256,17 @@ export class Execution implements WorkflowRun {
 
   /** Whether this is the error with which the run has stopped. */
   isStop(error: unknown): error is PhxQueueError {
-    return error !== undefined && error === this.#stop.error;
+    return error !== undefined && error === this.stop.error;
   }
 
   /** Makes a request that reads for the handler. The run is not idle meanwhile, so no wait cuts that branch off. */
   async read<Reply>(request: () => Promise<Reply>): Promise<Reply> {
     this.#reads += 1;
     try {
-      return await this.#writer.read(request);
+      return await this.writer.read(request);
     } catch (error) {
       // A read never suspends the message, so it rejects like a plain step.
-      if (!this.#ending?.has_thrown) this.#stop.ruleOutAckIfLost('nack');
+      if (!this.#ending?.has_thrown) this.stop.ruleOutAckIfLost('nack');
       throw error;
     } finally {
       this.#reads -= 1;
@@ -286,7 +295,7 @@ export class Execution implements WorkflowRun {
     const { failures } = this.#end(false);
     this.#skipWait();
     await this.#changes.until(() => this.#is_finished);
-    if (this.#stop.is_failure) throw this.#stop.error;
+    if (this.stop.is_failure) throw this.stop.error;
     const problem = this.#findProblemOfEnd(failures);
     if (problem !== undefined) throw problem.error;
     this.#rules.noteSuccess();
@@ -302,7 +311,7 @@ export class Execution implements WorkflowRun {
     const step = call?.kind === 'continue' ? undefined : call?.name;
     const is_aborted = this.isAbort(error);
     if (!is_timeout && !is_aborted && this.#isRetriedAfter(error)) await this.#failures.keepFinal();
-    if (step !== undefined || is_aborted) await this.#writer.writeEnd(step, is_aborted);
+    if (step !== undefined || is_aborted) await this.writer.writeEnd(step, is_aborted);
   }
 
   isAbort(error: unknown): boolean {
@@ -313,7 +322,7 @@ export class Execution implements WorkflowRun {
     if (this.#failures.since(0).some((each) => each.is_recorded && each.error === error)) return true;
     // The queue of an `invoke` may exist by the next attempt.
     const cause = error instanceof StepFailedError ? error.cause : undefined;
-    if (isRefusal(cause) && cause.code === 'queue_not_found') return false;
+    if (isRefusedSpawn(cause) && cause.code === 'queue_not_found') return false;
     return isNonRetryable(error) || isMistake(error);
   }
 
@@ -339,7 +348,7 @@ export class Execution implements WorkflowRun {
     }
     this.#open.delete(call);
     this.#changes.notify();
-    if (is_alone) this.#order.deliverNext(this.#writer.is_busy);
+    if (is_alone) this.#order.deliverNext(this.writer.is_busy);
     this.#scheduleIfNeeded();
   }
 
@@ -347,7 +356,7 @@ export class Execution implements WorkflowRun {
     this.#starts.noteCall(call);
     if (this.#ending?.has_thrown !== true) {
       this.#failures.recordIn(call.parent, call);
-      this.#rules.checkUnrecordedFailure(call, this.#stop);
+      this.#rules.checkUnrecordedFailure(call, this.stop);
     }
     return perform(call);
   }
@@ -359,9 +368,9 @@ export class Execution implements WorkflowRun {
 
   async #storeOption(call: Call, level_check: Promise<void> | undefined): Promise<void> {
     await level_check;
-    this.#checkMayContinue(call);
+    this.checkMayContinue(call);
     // biome-ignore lint/suspicious/noThenProperty: this is a field of the route, and no function
-    this.#storing_option ??= this.write('on_abort', { then: 'end' });
+    this.#storing_option ??= this.write('options', { then: 'end' });
     await this.#storing_option;
   }
 
@@ -390,7 +399,7 @@ export class Execution implements WorkflowRun {
     // An action that started during a suspension could not be recorded.
     while (this.#is_leaving) await this.#changes.until(() => !this.#is_leaving);
     if (call.failed_attempts === 0) this.#rules.reportIfLate(call);
-    return work(this.#admit(call));
+    return this.#startAction(call, work);
   }
 
   /** Stops the run, without any `catch`, unless the handler makes the calls that an earlier run has made after its failures. */
@@ -398,41 +407,50 @@ export class Execution implements WorkflowRun {
     const branches = this.#branches;
     for (let expected = branches.findBefore(call); expected !== undefined; expected = branches.findBefore(call)) {
       if (await branches.isMetSoon(expected, this.#lease.loss_signal)) continue;
-      this.#checkMayContinue(call);
+      this.checkMayContinue(call);
       if (this.#order.is_replaying) continue;
-      const error = this.#stop.fail(divergenceError(expected, call));
+      const error = this.stop.fail(divergenceError(expected, call));
       await branches.mark(expected, error);
       throw error;
     }
   }
 
-  /** Returns the next action of a call, or throws if that must not start. */
-  #admit(call: Call): Action {
+  /** Calls `work` with the next action of a call, or throws if that must not start. */
+  #startAction<Value>(call: Call, work: (action: Action) => Promise<Value>): Promise<Value> {
     // An action needs its nested steps in order to finish.
-    if (call.parent === undefined) this.#checkMayContinue(call);
+    if (call.parent === undefined) this.checkMayContinue(call);
     else this.checkLease();
     this.#rules.checkMayProceed();
     this.journal.reserve(call.name);
-    return this.actions.create(call);
+    const preparing = call.parent === undefined ? this.#hooks.beforeAction(call) : undefined;
+    if (preparing === undefined) return work(this.actions.create(call));
+    return preparing.then(() => {
+      this.checkLease();
+      return work(this.actions.create(call));
+    });
   }
 
   /** Returns the error for the calls of a failed request. No `catch` may compensate for what a later run may complete. */
   #stopUnlessRefused(route: Route, error: unknown): unknown {
     if (!(error instanceof PhxQueueError)) return error;
-    if (route === 'spawn' ? noteRefusal(error) : isMistake(error) || isTooOld(error)) return error;
+    if (route === 'spawn' ? noteRefusedSpawn(error) : isMistake(error) || isTooOld(error)) return error;
     try {
       this.checkLease();
     } catch (lease_error) {
       return lease_error;
     }
-    return isFull(error) && !isOutcome(route) ? this.#stop.postpone(error) : this.#stop.fail(error);
+    return isFull(error) && !isOutcome(route) ? this.stop.postpone(error) : this.stop.fail(error);
   }
 
   #noteError(call: Call, caught: unknown): void {
     const loss = this.#loss;
-    if (loss !== undefined && !isMistake(caught) && this.#stop.atLoss(call, loss, this.#ending?.has_thrown)) return;
+    if (loss !== undefined && !isMistake(caught) && this.stop.atLoss(call, loss, this.#ending?.has_thrown)) return;
+    if (this.#hooks.must_stop && call.parent === undefined && loss === undefined) {
+      this.stop.atAbort();
+      return void this.stop.defer(call);
+    }
     if (this.isStop(caught) && caught !== loss) {
-      if (call.parent === undefined) return void this.#stop.defer(call);
+      if (call.parent === undefined) return void this.stop.defer(call);
       // The action around the call must be able to end, but neither its outcome nor its further steps may count.
       call.parent.timeOut(caught);
       return void call.reject(caught, false);
@@ -483,18 +501,18 @@ export class Execution implements WorkflowRun {
 
   /** A run whose calls are all running needs no turn. */
   #scheduleIfNeeded(): void {
-    const may_leave = this.#waits.size > 0 || this.#stop.error !== undefined || this.#is_ending;
+    const may_leave = this.#waits.size > 0 || this.stop.error !== undefined || this.#is_ending;
     if (may_leave || this.#abort.has_deferred_calls || !this.#order.is_empty) this.#schedule();
   }
 
   /** The handler runs until it blocks between two turns. */
   #takeTurn(): void {
     if (this.#abort.was_thrown) this.#spreadAbort();
-    if (this.#order.deliverNext(this.#writer.is_busy)) this.#scheduleIfNeeded();
+    if (this.#order.deliverNext(this.writer.is_busy)) this.#scheduleIfNeeded();
     else if (this.#is_leaving) return;
     else if (this.#open.size > this.#waits.size) this.#startWait();
     else if (this.#reads > 0 && this.#ending === undefined) return;
-    else if (!this.#writer.is_busy && this.#open.size === this.#waits.size) this.#whenIdle();
+    else if (!this.writer.is_busy && this.#open.size === this.#waits.size) this.#whenIdle();
   }
 
   /** A handler that awaits all of its calls, as with `Promise.allSettled`, would otherwise carry on with the others. */
@@ -506,30 +524,31 @@ export class Execution implements WorkflowRun {
 
   /** Fixes the deadline of a wait beside running actions. If that fails, as below feature level 5, the suspension does it. */
   #startWait(): void {
-    const may_start = !this.#is_ending && this.#stop.error === undefined;
+    const may_start = !this.#is_ending && this.stop.error === undefined;
     const wait = may_start ? this.#waits.takeUnstarted() : undefined;
     if (wait === undefined) return;
-    this.#writer.write('suspend', { start_only: true, ...toSuspension([wait]) }).catch(() => undefined);
+    this.writer.write('suspend', { start_only: true, ...toSuspension([wait]) }).catch(() => undefined);
   }
 
   /** Decides what happens once no action runs and no outcome is left to deliver. */
   #whenIdle(): void {
     if (this.#abort.has_deferred_calls && this.#waits.all.every(({ call }) => call.is_abortable))
       return void this.#failDeferred();
+    if (this.#hooks.must_stop && (this.#waits.size > 0 || this.#restart !== undefined)) this.stop.atAbort();
     const ending = this.#ending;
     const has_failed = ending !== undefined && (ending.has_thrown || this.#findProblemOfEnd(ending.failures));
-    if (this.#reaction.is_running && this.#stop.error !== undefined) return;
-    const endLease = has_failed ? undefined : this.#stop.takeEndOfLease();
+    if (this.#reaction.is_running && this.stop.error !== undefined) return;
+    const endLease = has_failed ? undefined : this.stop.takeEndOfLease();
     if (endLease !== undefined) return void this.#leave(endLease);
     if (this.#barrier !== undefined) this.#stopAtUnseenRefusal();
     const asked = this.#selectPending();
     const [first] = asked;
-    const restart = has_failed || this.#stop.error !== undefined ? undefined : this.#restart;
+    const restart = has_failed || this.stop.error !== undefined ? undefined : this.#restart;
     const problem = restart && this.#findProblemOfEnd(restart.call.earlier_failures);
     if (problem !== undefined) return void this.#failRestart(problem.error);
     if (restart !== undefined && first === undefined) return void this.#leave(() => this.#continue(restart));
     const has_finished = has_failed || (ending !== undefined && first === undefined);
-    if (has_finished || this.#stop.error !== undefined) return void this.#abandonCalls();
+    if (has_finished || this.stop.error !== undefined) return void this.#abandonCalls();
     if (first === undefined) return;
     if (this.#abort.is_due && first.call.is_abortable)
       return void this.#waits.fail(first, this.#abort.takeFor(first.call.name));
@@ -541,8 +560,8 @@ export class Execution implements WorkflowRun {
   /** A wait or `continueAsNew` would fail with it, and a `catch` could compensate for children that a later run sends. */
   #stopAtUnseenRefusal(): void {
     const errors = this.#failures.unawaited().map(({ error }) => error);
-    const refusal = errors.find(isRefusal);
-    if (refusal !== undefined) this.#stop.fail(refusal);
+    const refusal = errors.find(isRefusedSpawn);
+    if (refusal !== undefined) this.stop.fail(refusal);
   }
 
   #failDeferred(): void {
@@ -577,16 +596,16 @@ export class Execution implements WorkflowRun {
       this.checkLease();
       this.#rules.checkMayProceed();
       await this.#recordFailures();
-      const reply = await this.#writer.write('suspend', toSuspension(asked));
+      const reply = await this.writer.write('suspend', toSuspension(asked));
       if (!reply.suspended) {
         this.#waits.apply(asked, reply);
-        const is_refused = !reply.steps?.length && !reply.due?.length;
+        const is_refused = !reply.steps?.length && !reply.due?.length && !this.#hooks.must_stop;
         // The server lets a backoff outlast an abort only under a lease that began after that abort.
-        if (is_refused && asked.every(({ call }) => !call.is_abortable)) this.#stop.handOver();
+        if (is_refused && asked.every(({ call }) => !call.is_abortable)) this.stop.handOver();
         return;
       }
       this.#lease.noteSuspended();
-      this.#stop.begin(`the message waits at step "${first.call.name}", and will be delivered again`);
+      this.stop.begin(`the message waits at step "${first.call.name}", and will be delivered again`);
       if (was_running) this.#rules.noteSuspension(first.call);
     } catch (caught) {
       const error = this.#stopUnlessRefused('suspend', caught);
@@ -601,9 +620,11 @@ export class Execution implements WorkflowRun {
       // The server would otherwise give an abort that the handler has caught to the next run too.
       await this.#recordFailures();
       const send = this.#lease.handler.sends && (await Promise.all(this.#lease.handler.sends));
-      await this.#writer.write('continue', { value, send });
+      const { abort_requested } = await this.writer.write('continue', { value, send });
+      // The server has refused the request, because the undos come first.
+      if (abort_requested && this.#hooks.must_stop) return;
       this.#lease.noteSuspended();
-      this.#stop.begin('the workflow continues as new, and will be delivered again');
+      this.stop.begin('the workflow continues as new, and will be delivered again');
       if (was_running) this.#rules.noteSuspension(call);
     } catch (error) {
       this.#failRestart(this.#stopUnlessRefused('continue', error));
@@ -622,7 +643,7 @@ export class Execution implements WorkflowRun {
 
   /** Settles what is left once the run is over. A transaction, a batch and a caller of `receive` cannot wait for ever. */
   #abandonCalls(): void {
-    const { error } = this.#stop;
+    const { error } = this.stop;
     const lease = this.#lease;
     this.#waits.stopTimers();
     this.#reaction.cancel();
@@ -632,23 +653,24 @@ export class Execution implements WorkflowRun {
     if (lease.is_kept && lease.handler.cannot_wait_in === undefined) return void lease.handler.onSuspended?.(undefined);
     for (const pending of this.#waits.all) this.#waits.fail(pending, error);
     this.#failRestart(error);
-    for (const call of this.#abort.takeDeferred()) this.#stop.defer(call);
-    this.#stop.rejectCalls(error);
+    for (const call of this.#abort.takeDeferred()) this.stop.defer(call);
+    this.stop.rejectCalls(error);
   }
 
   /** Throws if the run must not start another action. */
-  #checkMayContinue(call: Call): void {
-    const stop = this.#stop;
+  checkMayContinue(call: Call): void {
+    const stop = this.stop;
     const { worker } = this.source;
     // A stop would keep a plain step from rejecting, and so its `finally` from running.
     if (this.#loss?.code === 'lease_lost') throw this.#loss;
     if (stop.error !== undefined) throw stop.error;
+    if (this.#hooks.must_stop) throw stop.atAbort();
     if (this.#ending?.has_thrown) throw stop.begin('the handler has failed, so no further step starts');
     this.checkLease();
     if ((this.#abort.is_due && call.is_abortable) || this.#abort.covers(call)) throw abortFailure(call.name);
     if (worker === undefined || this.#lease.handler.cannot_wait_in !== undefined) return;
     if (worker.writes_without_space > 0) throw stop.postpone();
-    if (worker.is_handing_over || this.#writer.has_lost_slot) throw stop.handOver();
+    if (worker.is_handing_over || this.writer.has_lost_slot) throw stop.handOver();
   }
 
   #recordFailures(): Promise<void> | undefined {
@@ -658,7 +680,7 @@ export class Execution implements WorkflowRun {
 
   /** Only other calls or a stop could end the lease before the handler has reacted to a failure. */
   #awaitReaction({ parent }: Call): void {
-    const may_leave = this.#open.size > 0 || this.#stop.error !== undefined;
+    const may_leave = this.#open.size > 0 || this.stop.error !== undefined;
     if (parent === undefined && this.#ending === undefined && may_leave) this.#reaction.start();
   }
 
@@ -682,8 +704,8 @@ export class Execution implements WorkflowRun {
       .since(earlier_failures)
       .filter(({ call, error }) => !(isAbortError(error) && isHarmless(call)))
       .find((each) => !each.is_recorded || each.call.kind !== 'invoke');
-    const unseen = this.#failures.unawaited().find((each) => this.#stop.error === undefined || !isKept(each)) ?? later;
-    if (unseen !== undefined || this.#stop.error !== undefined) return unseen;
+    const unseen = this.#failures.unawaited().find((each) => this.stop.error === undefined || !isKept(each)) ?? later;
+    if (unseen !== undefined || this.stop.error !== undefined) return unseen;
     return this.#rules.findSkipped(
       this.#waits.all.map(({ call }) => call),
       is_return ? 'returned' : 'called continueAsNew',

@@ -7,7 +7,7 @@ import {
   type ErrorSummary,
   hasRecordedForm,
   isMistake,
-  isRefusal,
+  isRefusedSpawn,
   isTooOld,
   type NextCall,
   StepFailedError,
@@ -53,7 +53,7 @@ interface Parts {
 
 /** Whether no further attempt of a step follows this error. A wrong call needs no record, because it fails in every run. */
 export function isFinal(error: unknown, last_attempt: boolean): boolean {
-  if (isRefusal(error)) return true;
+  if (isRefusedSpawn(error)) return true;
   return isMistake(error) ? error.code === 'workflow_limit' : last_attempt || isNonRetryable(error);
 }
 

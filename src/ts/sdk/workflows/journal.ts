@@ -27,6 +27,8 @@ export class Journal {
   readonly carried: string | undefined;
   /** Whether an abort was still to be thrown when the message was delivered. */
   readonly has_abort: boolean = false;
+  /** What the delivery says about the workflow as a whole. */
+  readonly start: StepJson | undefined;
   readonly #entries = new Map<string, Entry>();
   /** The unfinished steps that have a `retry`, with the number of their failed attempts. */
   readonly #attempts = new Map<string, number>();
@@ -52,6 +54,7 @@ export class Journal {
         this.#invoked.add(entry.name);
         this.#reserved.add(entry.name);
       } else if (entry.kind === 'start') {
+        this.start = entry;
         this.generation = entry.generation ?? 0;
         this.#continuations = entry.continuations ?? 0;
         this.#repeats = entry.repeats && new Map(entry.repeats.map(({ name_hash, count }) => [name_hash, count]));

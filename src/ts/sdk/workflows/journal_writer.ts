@@ -27,14 +27,24 @@ const END_TIMEOUT_MS = 3_000;
 /** The routes that the stream can carry. */
 const FRAME_KINDS: Readonly<Partial<Record<Route, number>>> = {
   steps: FrameKind.STEP,
+  begin: FrameKind.STEP,
   suspend: FrameKind.SUSPEND,
   spawn: FrameKind.SPAWN,
 };
 /** By client and queue: the question whether the servers have feature level 5, while it is open or once they have. */
 const level_checks = new WeakMap<Session, Map<string, Promise<void> | 'upgraded'>>();
 
-/** A route that changes a journal. `on_abort` is a request to `step-failures` that stores just that option. */
-export type Route = 'steps' | 'step-failures' | 'on_abort' | 'spawn' | 'suspend' | 'continue';
+/**
+ * A route that changes a journal. `begin` is a request to `steps` with just a start record, and `options` is one to
+ * `step-failures` that stores just the worker's `onAbort` and `version`.
+ */
+export type Route = 'steps' | 'begin' | 'step-failures' | 'options' | 'spawn' | 'suspend' | 'continue' | 'undo';
+
+/** A step that the server wants undone, with the idempotency key that its action had. */
+export interface ListedUndo {
+  readonly name: string;
+  readonly action_key: string;
+}
 
 /** The fields of the replies of all such routes. */
 export interface WriteReply extends Pick<EntryJson, 'value' | 'index'> {
@@ -45,6 +55,10 @@ export interface WriteReply extends Pick<EntryJson, 'value' | 'index'> {
   readonly steps?: readonly EntryJson[];
   readonly due?: readonly string[];
   readonly abort_requested?: boolean;
+  readonly begun?: boolean;
+  readonly undos?: readonly ListedUndo[];
+  readonly dead?: boolean;
+  readonly reason?: string;
 }
 
 /** What a writer tells its run. */
@@ -104,6 +118,7 @@ export class JournalWriter {
   readonly #listener: WriteListener;
   readonly #clock: StepClock;
   readonly #on_abort: 'throw' | undefined;
+  readonly #version: number | undefined;
   /** A request takes one permit, and one that must be alone takes all. */
   #free_permits = REQUESTS_MAX;
   readonly #queued: { readonly permits: number; readonly start: () => void }[] = [];
@@ -114,6 +129,7 @@ export class JournalWriter {
     this.#generation = generation || undefined;
     this.#listener = listener;
     this.#on_abort = source.worker?.throws_abort ? 'throw' : undefined;
+    this.#version = source.worker?.version || undefined;
     this.#clock = clock;
   }
 
@@ -237,12 +253,12 @@ export class JournalWriter {
   #post(route: Route, fields: object, timeoutMs?: number): Promise<WriteReply> {
     const { session, queue } = this.#source;
     const { receipt } = this.#lease.json;
-    const body = { receipt, generation: this.#generation, on_abort: this.#on_abort, ...fields };
+    const body = { receipt, generation: this.#generation, on_abort: this.#on_abort, version: this.#version, ...fields };
     const kind = FRAME_KINDS[route];
     const options = { body, repeatable: true, timeoutMs };
     const reply: Promise<WriteReply> =
       kind === undefined
-        ? session.request('POST', pathOf(queue, route === 'on_abort' ? 'step-failures' : route), options)
+        ? session.request('POST', pathOf(queue, route === 'options' ? 'step-failures' : route), options)
         : session.call({ kind, queue }, options);
     if (!('start_index' in fields) || fields.start_index === undefined) return reply;
     return reply.catch((error: unknown) => {
@@ -268,6 +284,8 @@ export class JournalWriter {
     if (error.code === 'route_not_found' && route !== 'step-failures' && route !== 'continue') {
       return new PhxQueueError(error.code, 'the server is too old for workflows: upgrade it', error);
     }
+    if (isTooOld(error) && route === 'begin') return toUpgradeError(error, 'a step with undo or final', 8);
+    if (isTooOld(error) && this.#version !== undefined) return toUpgradeError(error, "the worker's option version", 8);
     if (isTooOld(error) && 'on_dead_child' in fields && fields.on_dead_child)
       return toUpgradeError(error, 'onDeadChild', 7);
     if (isTooOld(error)) return toUpgradeError(error, 'this step');

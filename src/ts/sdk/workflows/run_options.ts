@@ -16,6 +16,31 @@ export interface StepContext {
   readonly signal: AbortSignal;
 }
 
+/** The argument of a step's `undo`. Its `idempotencyKey` is the undo's own, and an abort does not fire its `signal`. */
+export interface UndoContext<Value = unknown> extends StepContext {
+  /** The `idempotencyKey` that the action had. It identifies the action's effect even if the action has never returned. */
+  readonly actionKey: string;
+  /** The step's value. It is undefined if none was recorded, although the action may have had its effect. */
+  readonly value: Value | undefined;
+}
+
+/** The options of `Step.run` and `Step.invoke` that say what an abort or a refusal does with the step. */
+export interface UndoOptions<Value = unknown> {
+  /**
+   * Takes back the step's effect after an abort, or after a `NonRetryableError` has left the handler. It is called if the
+   * step may have begun, so it must do nothing if the step had no effect. Undos run in reverse order, each with the `retry`
+   * of its step, and the `timeoutMs` of a `run`. This needs feature level 8, and a queue with `stableKeys` and without `retentionMs`.
+   * @default the step's effect stays
+   */
+  readonly undo?: ((context: UndoContext<Value>) => unknown) | undefined;
+  /**
+   * Set this for a step that cannot be taken back, such as a shipment. Once it has begun, an abort comes too late, and
+   * nothing is undone unless this step itself is refused. It needs the same as `undo`.
+   * @default false
+   */
+  readonly final?: boolean | undefined;
+}
+
 /** The retries of one step. The message is suspended during a backoff, and uses none of its own attempts. */
 export interface StepRetry {
   /**
@@ -36,7 +61,7 @@ export interface StepRetry {
 }
 
 /** Options of `Step.run`. */
-export interface RunOptions {
+export interface RunOptions<Value = unknown> extends UndoOptions<Value> {
   /**
    * Retries this step alone, so that the handler sees only its final failure, as a `StepFailedError`. It needs feature
    * level 5, and is refused inside another step, `inbox.once` and `workBatch`.

@@ -7,10 +7,11 @@ import { errorMessage } from '../../errors.js';
 import { argumentError, isNonRetryable, NonRetryableError, PhxQueueError } from '../base/errors.js';
 import { checkRange, DELAY_MS_MAX, STEP_VALUE_BYTES_MAX } from '../base/limits.js';
 import { isReportedMistake, type Strictness } from '../base/mistakes.js';
-import { OptionReader, readTimeout } from '../base/options.js';
+import { ignoreOption, OptionReader, readTimeout } from '../base/options.js';
 import { isAbortError } from './abort.js';
 import { type Action, type Call, outerOf } from './call.js';
 import {
+  asExhausted,
   asMistake,
   checkingArguments,
   isMistake,
@@ -26,12 +27,31 @@ import type { WriteReply } from './journal_writer.js';
 import type { RunOptions, StepContext, StepRetry } from './run_options.js';
 import { encodeValue } from './values.js';
 
+/** What a step needs of the run that schedules it. */
+export type StepHost = Pick<
+  Execution,
+  | 'source'
+  | 'journal'
+  | 'actions'
+  | 'attempt'
+  | 'begin'
+  | 'write'
+  | 'startIndexOf'
+  | 'checkMayWait'
+  | 'backOff'
+  | 'checkLease'
+  | 'isStop'
+  | 'freeNamesOf'
+>;
+
 type Retry = Readonly<Record<keyof StepRetry, number>>;
 
-const RUN_OPTIONS = new OptionReader<RunOptions>('step.run', {
+const RUN_OPTIONS = new OptionReader<RunOptions<never>>('step.run', {
   retry: 'record',
   timeoutMs: 'number',
   abortable: 'boolean',
+  undo: 'function',
+  final: 'boolean',
 });
 const RETRY_OPTIONS = new OptionReader<StepRetry>(
   'retry',
@@ -44,85 +64,86 @@ const NO_OPTIONS = { retry: undefined, timeout_ms: Number.POSITIVE_INFINITY, abo
 
 /** Calls the function of a step until it succeeds or fails for the handler, and records its value. */
 export async function runStep(
-  execution: Execution,
+  host: StepHost,
   call: Call,
   work: (context: StepContext) => unknown,
-  options: RunOptions | undefined,
+  options: RunOptions<never> | undefined,
 ): Promise<EntryJson> {
   const { name } = call;
-  const { session } = execution.source;
+  const { session } = host.source;
   if (typeof work !== 'function') throw mistake(`step.run needs a function, not ${describeValue(work)}`);
   const { retry, timeout_ms, abortable } =
     options === undefined ? NO_OPTIONS : checkingArguments(() => readOptions(options, session));
   call.is_abortable &&= abortable;
-  call.failed_attempts = execution.journal.failedAttempts(name);
-  const final_error = execution.journal.finalErrorOf(name);
+  call.failed_attempts = host.journal.failedAttempts(name);
+  const final_error = host.journal.finalErrorOf(name);
   if (final_error !== undefined) throw new StepFailedError(name, final_error);
   const attempt = (action: Action, number: number): Promise<unknown> =>
-    execution.actions.run(action, () => work(newContext(execution, action, number)), timeout_ms);
+    host.actions.run(action, () => work(newContext(host, action, number)), timeout_ms);
   const returned = await (retry === undefined
-    ? execution.begin(call, (action) => attempt(action, execution.attempt))
-    : withRetries(execution, call, retry, attempt));
+    ? host.begin(call, (action) => attempt(action, host.attempt))
+    : withRetries(host, call, retry, attempt));
   let text: string | undefined;
   try {
     text = encodeValue(`step "${name}"`, returned, STEP_VALUE_BYTES_MAX, session);
   } catch (error) {
     if (isReportedMistake(error)) throw asMistake(error);
     // Each retry would repeat the action's effect, and then fail in the same way.
-    const failure = new NonRetryableError(errorMessage(error));
+    const failure = asExhausted(new NonRetryableError(errorMessage(error)));
     throw retry === undefined ? failure : toStepFailure(name, failure);
   }
-  const fields = { name, value: text, start_index: execution.startIndexOf(call) };
-  const { value, index } = await record(execution, fields, outerOf(call));
+  const fields = { name, value: text, start_index: host.startIndexOf(call) };
+  const { value, index } = await record(host, fields, outerOf(call));
   return { name, kind: 'run', value, index };
 }
 
 /** Below feature level 5, a server refuses `outer`, and has no redrive that needs it. */
-function record(execution: Execution, fields: object, outer: string | undefined): Promise<WriteReply> {
-  if (outer === undefined) return execution.write('steps', fields);
-  return execution.write('steps', { outer, ...fields }).catch((error: unknown) => {
-    if (error instanceof PhxQueueError && error.code === 'upgrade_required') return execution.write('steps', fields);
+function record(host: StepHost, fields: object, outer: string | undefined): Promise<WriteReply> {
+  if (outer === undefined) return host.write('steps', fields);
+  return host.write('steps', { outer, ...fields }).catch((error: unknown) => {
+    if (error instanceof PhxQueueError && error.code === 'upgrade_required') return host.write('steps', fields);
     throw error;
   });
 }
 
 async function withRetries(
-  execution: Execution,
+  host: StepHost,
   call: Call,
   retry: Retry,
   attempt: (action: Action, number: number) => Promise<unknown>,
 ): Promise<unknown> {
   const { name } = call;
-  execution.checkMayWait(call, 'have the option retry');
+  host.checkMayWait(call, 'have the option retry');
   call.has_retry = true;
   const failures = call.failed_attempts;
   // Only the server knows how much of an earlier run's backoff is left, and it is asked once no action runs.
-  if (failures > 0) await execution.backOff(call, failures, backoffMs(retry, failures));
+  if (failures > 0) await host.backOff(call, failures, backoffMs(retry, failures));
   for (let number = failures + 1; ; number += 1) {
     const run = (action: Action) =>
       attempt(action, number).then(
         (value) => ({ value }),
         (error: unknown) => ({ error, action }),
       );
-    const outcome = await execution.begin(call, run, 'the option retry of a step');
+    const outcome = await host.begin(call, run, 'the option retry of a step');
     if ('value' in outcome) return outcome.value;
     const { error, action } = outcome;
-    execution.checkLease();
-    if (isMistake(error) || isAbortError(error) || execution.isStop(error)) throw error;
-    if (number >= retry.maxAttempts || isNonRetryable(error)) throw toStepFailure(name, error);
+    host.checkLease();
+    if (isMistake(error) || isAbortError(error) || host.isStop(error)) throw error;
+    if (isNonRetryable(error)) throw toStepFailure(name, error);
+    if (number >= retry.maxAttempts) throw asExhausted(toStepFailure(name, error));
     const delay_ms = backoffMs(retry, number);
-    const fields = { name, attempt: number, delay_ms, start_index: execution.startIndexOf(call) };
+    const fields = { name, attempt: number, delay_ms, start_index: host.startIndexOf(call) };
     const summary = withoutDetails(summarize(error));
     // biome-ignore lint/suspicious/noThenProperty: this is a field of the route, and no function
-    await execution.write('step-failures', { then: 'retry', error: summary, ...fields });
+    await host.write('step-failures', { then: 'retry', error: summary, ...fields });
     call.failed_attempts = number;
-    await execution.freeNamesOf(action);
-    await execution.backOff(call, number, delay_ms);
+    await host.freeNamesOf(action);
+    await host.backOff(call, number, delay_ms);
   }
 }
 
 function readOptions(
-  options: RunOptions,
+  options: RunOptions<never>,
   client: Strictness,
 ): { retry: Retry | undefined; timeout_ms: number; abortable: boolean } {
   const read = RUN_OPTIONS.read(options, client);
@@ -130,6 +151,8 @@ function readOptions(
   const { abortable = true } = read;
   if (typeof abortable !== 'boolean')
     throw argumentError(`abortable must be true or false, not ${describeValue(abortable)}`);
+  if (read.final !== undefined && typeof read.final !== 'boolean')
+    ignoreOption('final', read.final, 'true or false', client);
   if (read.retry === undefined) return { retry: undefined, timeout_ms, abortable };
   const given = RETRY_OPTIONS.read(read.retry);
   const backoffMaxMs = Math.max(RETRY_DEFAULTS.backoffMaxMs, given.backoffMinMs ?? 0);
@@ -144,7 +167,7 @@ function backoffMs({ backoffMinMs, backoffMaxMs }: Retry, failures: number): num
   return Math.min(backoffMaxMs, Math.round(backoffMinMs * 2 ** (failures - 1) * (1 + Math.random() / 2)));
 }
 
-function newContext({ source, journal }: Execution, action: Action, attempt: number): StepContext {
+function newContext({ source, journal }: StepHost, action: Action, attempt: number): StepContext {
   const { name } = action.call;
   return {
     idempotencyKey: stepKey(source.work_id, source.group, name, journal.versionOf(name)),

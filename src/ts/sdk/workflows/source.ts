@@ -19,6 +19,8 @@ export interface StepSource {
 export interface WorkerState {
   /** The worker's option `onAbort` is `throw`. */
   readonly throws_abort: boolean;
+  /** The worker's option `version`. */
+  readonly version: number;
   is_closing: boolean;
   /** Set by a `close` with a time limit. Workflows then give their messages back before their next action. */
   is_handing_over: boolean;

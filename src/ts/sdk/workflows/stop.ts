@@ -38,6 +38,11 @@ export class Stop {
     return this.begin('the worker hands the message over', () => this.#release());
   }
 
+  /** Stops the run of a workflow that an abort makes undo its steps. The undos then end the lease. */
+  atAbort(): PhxQueueError {
+    return this.begin('the workflow is aborted, so its steps are undone');
+  }
+
   /** Stops the run, so that it continues when the server may have space. `refusal` is the server's error. */
   postpone(refusal?: PhxQueueError): PhxQueueError {
     const { session, queue, id } = this.#source;

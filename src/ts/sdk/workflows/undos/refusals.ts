@@ -1,0 +1,27 @@
+/**
+ * Tells a *refusal*, which starts the undos, from the other errors that make a dead letter. After those, such as used-up
+ * attempts, an action may have had its effect, and a redrive continues the workflow.
+ */
+import { isNonRetryable, isTransient, PhxQueueError } from '../../base/errors.js';
+import { pathOf, type ReceivedJson, startOf } from '../../formats/wire.js';
+import type { Session } from '../../session/session.js';
+import { isExhausted } from '../errors.js';
+
+/** Whether an error is a `NonRetryableError` that stands neither for used-up attempts nor for a mistake of the program. */
+export function isRefusal(error: unknown): boolean {
+  return isNonRetryable(error) && !isExhausted(error);
+}
+
+/**
+ * Tells the server that the dead letter of a child is no refusal, so that its parent waits instead of undoing. Resolves
+ * to false if the server may have missed that. An older server has no undos, so its error does not count.
+ */
+export function reportExhaustion(session: Session, queue: string, json: ReceivedJson): Promise<boolean> {
+  const generation = startOf(json)?.generation || undefined;
+  // biome-ignore lint/suspicious/noThenProperty: this is a field of the route, and no function
+  const body = { receipt: json.receipt, generation, then: 'end', exhausted: true };
+  return session.request('POST', pathOf(queue, 'step-failures'), { body, repeatable: true }).then(
+    () => true,
+    (error: unknown) => error instanceof PhxQueueError && !isTransient(error) && !error.outcomeUnknown,
+  );
+}

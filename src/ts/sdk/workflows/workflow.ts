@@ -1,0 +1,147 @@
+/**
+ * The workflow of one delivery, as `message.step` and the worker see it. It passes the handler's calls to an `Execution`,
+ * and adds what lies above single steps: undos, the version, and the strict check of changed steps.
+ */
+import type { Lease, Settlement } from '../leases/lease.js';
+import type { Problem, Undone, WorkflowRun } from '../leases/workflow_run.js';
+import type { Actions } from './actions.js';
+import type { Call, CallKind } from './call.js';
+import { ChangedSteps } from './changed_steps.js';
+import { mistake } from './errors.js';
+import { Execution, type ExecutionHooks, type Perform } from './execution.js';
+import type { Journal } from './journal.js';
+import type { StepSource } from './source.js';
+import { Collector } from './undos/collector.js';
+import { type Declaration, isUndoName } from './undos/declaration.js';
+import { isRefusal } from './undos/refusals.js';
+import { StartRecords } from './undos/start_records.js';
+import { UndoRun } from './undos/undo_run.js';
+import { Version } from './version.js';
+
+/** Runs a handler forward, until the workflow is to be undone. From then on, it only collects the handler's undos. */
+export class Workflow implements WorkflowRun, ExecutionHooks {
+  readonly execution: Execution;
+  readonly version: Version;
+  readonly starts: StartRecords;
+  readonly #lease: Lease;
+  readonly #collector: Collector;
+  readonly #changed: ChangedSteps | undefined;
+  /** Whether the delivery has come only for its undos. */
+  readonly #is_undo_delivery: boolean;
+  /** Set once no unrecorded call of the handler may start or settle. */
+  #is_undoing: boolean;
+
+  constructor(source: StepSource, lease: Lease) {
+    const execution = new Execution(source, lease, this);
+    const { start } = execution.journal;
+    this.execution = execution;
+    this.version = new Version(execution);
+    this.starts = new StartRecords(execution, lease);
+    this.#lease = lease;
+    this.#collector = new Collector(lease);
+    this.#changed = source.session.is_strict && start?.is_sequential ? new ChangedSteps(execution, lease) : undefined;
+    this.#is_undo_delivery = this.starts.must_stop || (this.starts.has_undos && start?.undoing === true);
+    this.#is_undoing = this.#is_undo_delivery;
+  }
+
+  /** Starts a call of the handler or of an action, and returns the promise that its caller gets. */
+  start<Value>(
+    name: string,
+    kind: CallKind,
+    perform: Perform,
+    read: (text?: string) => Value,
+    declaration?: Declaration,
+  ): Promise<Value> {
+    const { execution } = this;
+    const action = execution.actions.current;
+    if (this.#is_undoing && action !== undefined && isUndoName(action.call.name)) {
+      // A redrive could not renew the key of such a step together with that of the undo.
+      return Promise.reject(mistake(`step "${name}" cannot run inside an undo: do its work in the undo itself`));
+    }
+    if (declaration?.undo !== undefined) this.#collector.add(name, declaration, read);
+    this.#changed?.noteCall(name);
+    if (this.#is_undoing && action === undefined) {
+      const is_recorded = kind !== 'continue' && execution.journal.get(name) !== undefined;
+      this.#collector.noteCall(is_recorded);
+      if (!is_recorded) return new Promise(() => undefined);
+    }
+    return execution.start(name, kind, declaration ? this.starts.around(declaration, perform) : perform, read);
+  }
+
+  // The hooks of the execution.
+
+  get must_stop(): boolean {
+    return this.starts.must_stop;
+  }
+
+  beforeAction(call: Call): Promise<void> | undefined {
+    const prepare = () => this.starts.record(call) ?? this.version.storeBefore(call);
+    return this.#changed?.untilCalledAgain(call)?.then(prepare) ?? prepare();
+  }
+
+  // What the worker and the inbox use.
+
+  get actions(): Actions {
+    return this.execution.actions;
+  }
+
+  get journal(): Journal {
+    return this.execution.journal;
+  }
+
+  get has_steps(): boolean {
+    return this.execution.has_steps;
+  }
+
+  get keeps_abort_pending(): boolean {
+    return this.starts.has_undos || this.execution.keeps_abort_pending;
+  }
+
+  get last_attempt(): boolean {
+    return this.execution.last_attempt;
+  }
+
+  afterReturn(): Promise<void> {
+    return this.#is_undoing ? Promise.resolve() : this.execution.afterReturn();
+  }
+
+  afterError(error: unknown): Promise<void> {
+    return this.#is_undoing ? Promise.resolve() : this.execution.afterError(error);
+  }
+
+  isAbort(error: unknown): boolean {
+    return !this.starts.has_undos && this.execution.isAbort(error);
+  }
+
+  isLasting(error: unknown): boolean {
+    return this.execution.isLasting(error);
+  }
+
+  takeSettlement(action: Settlement, fields: object | undefined): boolean {
+    if (this.#is_undoing) this.#collector.noteSettlement(action, fields);
+    return this.#is_undoing;
+  }
+
+  mustUndo(failure?: Problem): boolean {
+    const { abort_reason, settlement, may_ack } = this.#lease;
+    if (!this.starts.has_undos || settlement !== undefined || !may_ack) return false;
+    // The server might still accept the ack of a lost lease, so the undos must report that loss.
+    if (abort_reason !== undefined && failure !== undefined) return false;
+    return this.#is_undoing || this.must_stop || this.#isRefusal(failure);
+  }
+
+  async undo(failure?: Problem): Promise<Undone> {
+    const { execution } = this;
+    const own_failure = this.#is_undo_delivery ? undefined : failure;
+    const refusal = this.#isRefusal(own_failure) ? own_failure : undefined;
+    if (own_failure !== undefined) execution.source.onFailure?.(own_failure.error);
+    this.#is_undoing = true;
+    const reason = await new UndoRun(execution, this.#lease, this.#collector).run(refusal);
+    return { reason, failure: refusal };
+  }
+
+  #isRefusal(failure: Problem | undefined): boolean {
+    if (failure === undefined || this.#lease.handler.fatal_error !== undefined) return false;
+    return isRefusal(failure.error) && this.execution.isLasting(failure.error);
+  }
+}
