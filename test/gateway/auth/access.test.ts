@@ -28,7 +28,8 @@ const RULES: Readonly<Record<string, string>> = {
   any: 'createQueue getQueue getQueueCluster getGroup putGroup',
   send: 'sendMessages sendRaw listSources getSource deleteSource sendControls signalMessage signalMessageByDedupId awaitSignalRead',
   receive:
-    'receive ack nack extend release watchLeases recordStep suspend spawn checkWorkflowSupport failStep continueAsNew reportRunningSteps',
+    'receive ack nack extend release watchLeases recordStep suspend spawn checkWorkflowSupport failStep continueAsNew ' +
+    'undo reportRunningSteps',
   read: 'listMessages getMessage getMessageByDedupId followStatus listDeadLetters listChildren',
   monitor:
     'getQueueStats getPush listWorkers getCluster reconcileCluster listMembers listStores listTenants listRelays',

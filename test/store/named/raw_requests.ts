@@ -62,6 +62,7 @@ export async function prepareRequests(
     AbortMessage: { target, id: 4, reason: 'r' },
     RecordStep: { target, id: 2, lease: 2, kind: 2, name: 's', timeout_ms: 1, first_index: 1, child_group_id: 1 },
     FailStep: { target, id: 2, lease: 2, name: 'f', value: '{}', after: 1, attempt: 1, delay_ms: 1, before: 's' },
+    Undo: { target, id: 2, lease: 2, reason: 'refused' },
     ContinueAsNew: { target, id: 2, lease: 2, value: '1', generation: 1 },
     SignalMessage: { target, id: 4, name: 's', value: '1', signal_id: 'i' },
     AwaitSignal: { target, ticket: { id: 4, name_hash: 1, id_hash: 1, reads: 0 }, wait_ms: 1 },

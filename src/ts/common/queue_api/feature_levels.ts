@@ -110,6 +110,8 @@ const FEATURE_LEVELS = {
   restore_hold: [8, 'holding a restored cluster'],
   relay_reports: [8, "a relay's report"],
   protected_queues: [8, 'protected'],
+  undos: [8, 'a step with an undo, or a final step,'],
+  workflow_versions: [8, 'the version of a workflow'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
 
 /** The name of a feature that needs a feature level. */

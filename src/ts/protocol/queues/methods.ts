@@ -5,7 +5,7 @@
  */
 import type { LeveledFeature } from '../../common/queue_api/feature_levels.js';
 import type { Init, Messages } from '../messages.js';
-import { StepKind } from './workflows.js';
+import { AfterFailure, StepKind } from './workflows.js';
 
 /** A feature that a method or a field needs. `Value` is the type of the field. */
 export type Need<Value = never> =
@@ -193,13 +193,24 @@ export const QUEUE_METHODS = {
         outer: 'workflow_control',
         body_digests: 'body_digests',
         waits_if_dead: 'dead_children',
+        version: 'workflow_versions',
+        begin: 'undos',
+        fails_if_refused: 'undos',
       },
     } },
   FailStep: { kind: 'write', request: 'FailStepRequest', response: 'StepResponse', check_ms: CHECK_MS,
-    needs: { method: 'workflow_control' } },
+    needs: {
+      method: 'workflow_control',
+      fields: {
+        version: 'workflow_versions',
+        after: { feature: 'undos', when: (after) => after === AfterFailure.refused },
+      },
+    } },
   ContinueAsNew: { kind: 'write', request: 'ContinueRequest', response: 'StepResponse',
     check_ms: CHECK_MS, carries_messages: true,
-    needs: { method: 'workflow_control' } },
+    needs: { method: 'workflow_control', fields: { version: 'workflow_versions' } } },
+  Undo: { kind: 'write', request: 'UndoRequest', response: 'UndoResponse', check_ms: CHECK_MS,
+    needs: { method: 'undos' } },
   SignalMessage: { kind: 'change', request: 'SignalRequest', response: 'CountResponse',
     needs: { method: 'workflows', fields: { signal_id: 'signal_queues', until_read: 'signal_reads' } } },
   AwaitSignal: { kind: 'read', request: 'AwaitSignalRequest', response: 'AwaitSignalResponse',

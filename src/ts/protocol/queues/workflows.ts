@@ -15,8 +15,17 @@ export const EntryKind = { ...StepKind, failure: 7, retry: 8, open_invoke: 9, st
 /** The names of the kinds, by their numbers. */
 export const STEP_KINDS = Object.keys(EntryKind) as readonly (keyof typeof EntryKind)[];
 
-/** What follows the failure of a step: the handler continues, the step gets another attempt, or the handler has ended. */
-export const AfterFailure = { continue: 0, retry: 1, end: 2 } as const;
+/**
+ * What follows the failure of a step: the handler continues, the step gets another attempt, or the handler has ended.
+ * `refused` says that the action of a final step has had no effect.
+ */
+export const AfterFailure = { continue: 0, retry: 1, end: 2, refused: 3 } as const;
+
+/** The undo of a step is recorded under this prefix and the step's name. */
+export const UNDO_PREFIX = 'phxqueue:undo:';
+
+/** Maximum number of steps in a journal that have an undo or are final. Replicas apply this limit. */
+export const DECLARED_STEPS_MAX = 3_000;
 
 /** The error of a wait that has reached a missed signal. */
 export const MISSED_SIGNAL = `the group has missed a signal for this wait, because it had ${UNREAD_SIGNALS_MAX} unread ones`;

@@ -134,6 +134,7 @@ test('after every command has been repeated on a full disk, a drain, a purge and
     ],
     fail_step: [['store_full', (round) => ({ ...workflow, name_hash: round, record: Buffer.alloc(2 * KIB) })]],
     continue_as_new: [['store_full', () => ({ ...workflow, sends: [WAITING_SEND] })]],
+    undo: [['store_full', () => ({ ...workflow, reason: Buffer.alloc(2 * KIB) })]],
     controls: [['store_full', (round) => ({ source: { id: 'first', last_sequence: 1 + round } })]],
     signal: [['store_full', () => ({ id: UNKNOWN_ID, change: change() })]],
     children_ended: [['store_full', () => ({ children: UNKNOWN_IDS.slice(0, 20).map((number) => ({ number })) })]],

@@ -39,13 +39,18 @@ export async function startWorkflows(
   /** The calls of a handler that holds a message. */
   function handle(leased: ReceivedMessage, queue = 'orders', on_abort?: JournalWrite['on_abort']) {
     const { receipt } = leased;
-    const start = leased.steps.find(({ kind }) => kind === EntryKind.start);
+    const progress = leased.steps.find(({ kind }) => kind === EntryKind.start);
+    const start = progress && isSpecial(progress) ? progress : undefined;
+    const steps = leased.steps.filter((each) => each.kind !== EntryKind.start || each === start);
     const write = { receipt, generation: start?.generation, on_abort };
     return {
       ...leased,
+      steps,
       start,
+      /** The entry `start`, even if it has only the version and the undos. */
+      progress,
       /** Each entry as its kind, its name and its value. */
-      entries: leased.steps.map(describe),
+      entries: steps.map(describe),
       /** The next four resolve to the store's reply. */
       step: (name: string, value = '1') => run(workflows.record(queue, { name, value, ...write })),
       suspend: (wait: Omit<Wait, 'receipt'>) => run(workflows.suspend(queue, { ...write, ...wait })),
@@ -57,7 +62,7 @@ export async function startWorkflows(
       },
       continueAsNew: (continuation: Partial<Continuation> = {}) =>
         run(workflows.continueAsNew(queue, { ...write, ...continuation })),
-      journal: Object.fromEntries(leased.steps.map(({ name, value }) => [name, value])),
+      journal: Object.fromEntries(steps.map(({ name, value }) => [name, value])),
       record: async (name: string, value = '1') =>
         (await run(workflows.record(queue, { name, value, ...write }))).value,
       async wait(name: string, what: Wait['for'], timeout_ms?: number) {
@@ -117,6 +122,11 @@ export async function startWorkflows(
       }
     },
   };
+}
+
+/** Whether a run starts with a generation, an abort or repeats. */
+function isSpecial({ generation, abort_requested, repeats }: JournalEntry): boolean {
+  return generation > 0 || abort_requested || repeats.length > 0;
 }
 
 /** An entry as its kind, its name and its value, or the outcome and the result of its child. */

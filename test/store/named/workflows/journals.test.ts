@@ -189,7 +189,7 @@ for (const dead_letter_queue of ['', 'parts']) {
 }
 
 test('a replay clears the journals of what it repeats, and keeps those of messages that were waiting anyway', async (t) => {
-  const { begin, send, poll, signal, client, run, details, clock } = await startWorkflows(t);
+  const { begin, send, poll, handle, signal, client, run, details, clock } = await startWorkflows(t);
   const redriven = await begin();
   await redriven.record('a');
   await redriven.nack({ dead: true });
@@ -203,7 +203,7 @@ test('a replay clears the journals of what it repeats, and keeps those of messag
   await run(client.admin.redrive('orders', 'default', { all: true }));
   await run(client.admin.replay('orders', 'default', since_ms));
   t.deepEqual(
-    (await poll()).map(({ id, steps }) => [id, steps.length]),
+    (await poll()).map((each) => [each.id, handle(each).steps.length]),
     [
       [finished.id, 0],
       [sleeping.id, 0],

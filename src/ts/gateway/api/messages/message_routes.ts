@@ -269,8 +269,12 @@ const cancelMessage = route({
 const AbortResult = Type.Object({
   ...MessageWithStatus.properties,
   abort_applied: Type.Boolean({
-    description: 'False if the message had already finished, or has moved to the `dead_letter_queue`.',
+    description:
+      'False if the message had already finished or has moved to the `dead_letter_queue`, and with `too_late`.',
   }),
+  too_late: Type.Optional(
+    Type.Boolean({ description: 'Set if the workflow can undo nothing any more, so that it ignores the abort.' }),
+  ),
 });
 
 const abortMessage = route({
@@ -287,7 +291,11 @@ const abortMessage = route({
   async handle(call) {
     const { queue, id } = call.params;
     const stored = await call.client.status.abort(queue, id, call.body, await call.exchange.beginChange());
-    return { ...withStatusJson(stored, stored.groups), abort_applied: stored.abort_applied };
+    return {
+      ...withStatusJson(stored, stored.groups),
+      abort_applied: stored.abort_applied,
+      ...(stored.too_late && { too_late: true }),
+    };
   },
 });
 

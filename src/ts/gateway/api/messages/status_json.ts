@@ -1,5 +1,5 @@
 /** The JSON form of the status of a message in one group. */
-import type { JournalDetails } from '../../../protocol/messages.js';
+import type { JournalDetails, UndoStatus } from '../../../protocol/messages.js';
 import { LISTED_STATES, OUTCOMES } from '../../../protocol/queues/methods.js';
 import { entryValue } from '../../../protocol/queues/workflows.js';
 import type { MessageStatus } from '../../../store_client/queues/inspecting/message_pages.js';
@@ -102,6 +102,17 @@ export const Status = Type.Object({
     replaced_children: Type.Integer({
       description: 'The children that a redrive has replaced, and that must end before the workflow runs.',
     }),
+    undos_pending: Type.Integer({ description: 'For a workflow with undos: the steps that an abort would undo.' }),
+    undone: Type.Integer({ description: 'For a workflow with undos: the steps that have been undone.' }),
+    pending_undos: Type.Array(Type.String(), {
+      description: 'The names of the steps that an abort would undo, in that order. A listing leaves them out.',
+    }),
+    undone_steps: Type.Array(Type.String(), {
+      description: 'The names of the steps that have been undone, in that order. A listing leaves them out.',
+    }),
+    undoing: Type.Boolean({ description: 'Set while the workflow undoes steps, also if an undo has failed.' }),
+    abort_too_late: Type.Boolean({ description: 'Set if only a forced abort can still end the workflow.' }),
+    version: Type.Integer({ description: 'The version under which the workflow began, unless that is 0.' }),
     parent: Parent,
   }),
 });
@@ -126,7 +137,7 @@ export function statusJson({
     if (state === 'dead' || state === 'settled') json.outcome = state === 'dead' ? 'dead_lettered' : 'unknown';
     return json;
   }
-  const { due_ms, errors, errors_omitted, worker, progress, children, journal } = details;
+  const { due_ms, errors, errors_omitted, worker, progress, children, journal, undos } = details;
   const outcome = OUTCOMES.find((each) => each === details.outcome);
   const waiting_for = WAITS.find((each) => each === details.waiting_for);
   if (outcome !== undefined) json.outcome = outcome;
@@ -147,7 +158,17 @@ export function statusJson({
   if (children !== undefined) json.children = children;
   if (details.dead_children > 0) json.dead_children = details.dead_children;
   if (details.replaced_children > 0) json.replaced_children = details.replaced_children;
-  return Object.assign(json, journal && journalJson(journal), resultJson(details));
+  if (details.version > 0) json.version = details.version;
+  return Object.assign(json, undos && undosJson(undos), journal && journalJson(journal), resultJson(details));
+}
+
+function undosJson({ pending, undone, is_undoing, is_too_late }: UndoStatus): Partial<Static<typeof Status>> {
+  return {
+    undos_pending: pending,
+    undone,
+    ...(is_undoing && { undoing: true }),
+    ...(is_too_late && { abort_too_late: true }),
+  };
 }
 
 /** Converts the journal of a status. */
@@ -180,6 +201,8 @@ function journalJson(journal: JournalDetails): Partial<Static<typeof Status>> {
   if (missed_signals > 0) json.missed_signals = missed_signals;
   if (waiting_step !== '') json.waiting_step = waiting_step;
   if (journal.awaited_signals.length > 0) json.awaited_signals = journal.awaited_signals;
+  if (journal.pending_undos.length > 0) json.pending_undos = journal.pending_undos;
+  if (journal.undone_steps.length > 0) json.undone_steps = journal.undone_steps;
   if (failed_step !== '') json.failed_step = failed_step;
   if (is_omitted) json.steps_omitted = true;
   return json;

@@ -26,6 +26,16 @@ export const Step = Type.Object(
           "digits of the SHA-256 of a step's name.",
       }),
       abort_requested: Type.Boolean({ description: 'For the `start`: the next unrecorded call must fail.' }),
+      version: Type.Integer({ ...Count, description: 'For the `start`: the version under which the workflow began.' }),
+      begun: Type.Array(Type.String(), {
+        description: 'For the `start`: the steps that have a start record, and are neither undone nor refused.',
+      }),
+      has_undos: Type.Boolean({ description: 'For the `start`: a step with an undo, or a final one, has begun.' }),
+      undoing: Type.Boolean({ description: 'For the `start`: the worker must start no action, and call `/undo`.' }),
+      is_sequential: Type.Boolean({
+        description: 'For the `start`: a step has finished, and none has begun beside another.',
+      }),
+      nested: Type.Boolean({ description: 'In a delivery with a `start`: the step was recorded with `outer`.' }),
     }),
   },
   { title: 'Step' },
@@ -34,7 +44,7 @@ export const Step = Type.Object(
 /** The schema of the entries that come with a delivery. */
 export const Steps = Type.Array(Step, {
   description:
-    "The workflow's `start`, if it is not the first one, its finished steps in the order of their ends, and then " +
+    "The workflow's `start`, if it has anything to say, its finished steps in the order of their ends, and then " +
     'those of the kinds `retry` and `open_invoke`, which are not finished.',
 });
 
@@ -55,10 +65,22 @@ export function stepJson(entry: JournalEntry): Static<typeof Step> {
   if (continuations > 0) json.continuations = continuations;
   if (repeats.length > 0) json.repeats = repeats;
   if (abort_requested) json.abort_requested = true;
+  if (entry.version >= 0) json.version = entry.version;
+  if (entry.begun.length > 0) json.begun = entry.begun;
+  if (entry.has_undos) json.has_undos = true;
+  if (entry.undoing) json.undoing = true;
+  if (entry.is_sequential) json.is_sequential = true;
+  if (entry.nested) json.nested = true;
   return json;
 }
 
 function outcomeText(bytes: Uint8Array): string {
-  const { outcome, id, reason, ...result } = decode('ChildOutcome', bytes);
-  return JSON.stringify({ outcome, id: id || undefined, reason: reason || undefined, ...resultJson(result) });
+  const { outcome, id, reason, refused, ...result } = decode('ChildOutcome', bytes);
+  return JSON.stringify({
+    outcome,
+    id: id || undefined,
+    reason: reason || undefined,
+    refused: refused || undefined,
+    ...resultJson(result),
+  });
 }

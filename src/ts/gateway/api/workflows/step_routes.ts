@@ -43,6 +43,13 @@ const WRITE = {
     on_abort: Type.Enum(['signal', 'throw'], {
       description: 'After `throw`, an abort wakes the message instead of ending it, so that it can clean up.',
     }),
+    version: Type.Integer({
+      ...Count,
+      maximum: 2 ** 32 - 1,
+      description:
+        "The handler's version. A workflow keeps that of its first write, or of its last `/continue`. Above 0, it " +
+        'needs feature level 8.',
+    }),
   }),
 };
 const StepName = shortText('Identifies the step within its message and group.');
@@ -56,9 +63,25 @@ const StartIndex = Type.Integer({
     'The `index` after that of the last entry that the handler had got when it called the step. From feature level 6, ' +
     'a redrive from a later entry keeps the step. The default is the number of finished entries.',
 });
+const StepStart = Type.Object(
+  {
+    name: StepName,
+    ...Type.AllOptional({
+      action_key: shortText('For a step with an undo: the idempotency key of its action.'),
+      final: Type.Boolean({ description: 'Set for a final step, which has no `action_key`.' }),
+    }),
+  },
+  {
+    title: 'StepStart',
+    description: 'Records, after the value of `name`, that a step is about to start. It needs feature level 8.',
+  },
+);
 const ABORT = {
   abort_requested: Type.Optional(
-    Type.Boolean({ description: 'With `on_abort`: set if the next call that is not recorded must fail.' }),
+    Type.Boolean({
+      description:
+        'With `on_abort`: set if the next call that is not recorded must fail. With undos: the worker must call `/undo`.',
+    }),
   ),
 };
 const PROGRESS = { index: Step.properties.index, ...ABORT };
@@ -88,17 +111,58 @@ const recordStep = route({
   body_bytes_max: VALUE_BODY_BYTES_MAX,
   body: Type.Object({
     ...WRITE,
-    name: StepName,
+    name: Type.Optional(shortText('Identifies the step within its message and group. It is required without `begin`.')),
     value: jsonText('The value of up to 1 MiB, if the step has one.'),
     outer: Type.Optional(OuterName),
     start_index: Type.Optional(StartIndex),
+    begin: Type.Optional(StepStart),
   }),
-  replies: { 200: Type.Object({ value: jsonText('The first value that was recorded under this name.'), ...PROGRESS }) },
+  replies: {
+    200: Type.Object({
+      value: jsonText('The first value that was recorded under this name.'),
+      begun: Type.Optional(Type.Boolean({ description: 'With `begin`: set if the action may start.' })),
+      ...PROGRESS,
+    }),
+  },
   async handle(call) {
-    checkValue(call.body.name, call.body.value);
+    const { name, value, begin } = call.body;
+    if (name !== undefined) checkValue(name, value);
+    else if (begin === undefined || value !== undefined) throw invalidField('name', 'is required');
     await requireLease(call);
     const response = await call.client.workflows.record(call.params.queue, call.body);
-    return { value: response.value || undefined, ...progressJson(response) };
+    return { value: response.value || undefined, begun: response.begun || undefined, ...progressJson(response) };
+  },
+});
+
+const undo = route({
+  url: '/v1/queues/:queue/undo',
+  name: 'undo',
+  summary: 'Ask which steps of an aborted, refused or redriven workflow to undo next',
+  ...ON_LEASE,
+  body_bytes_max: VALUE_BODY_BYTES_MAX,
+  body: Type.Object({
+    ...WRITE,
+    reason: Type.Optional(
+      Type.String({ description: 'The error with which the handler has refused the message. It is cut to 8 KiB.' }),
+    ),
+  }),
+  replies: {
+    200: Type.Object(
+      Type.AllOptional({
+        undos: Type.Array(Type.Object({ name: Type.String(), action_key: Type.String() }, { title: 'PendingUndo' }), {
+          description: 'Undo these steps in this order, record each as `phxqueue:undo:NAME`, and repeat the request.',
+        }),
+        suspended: Type.Boolean({ description: 'Set if the lease has ended.' }),
+        dead: Type.Boolean({ description: 'Set if the worker must nack with `dead` and `reason`.' }),
+        reason: Type.String(),
+      }),
+    ),
+  },
+  async handle(call) {
+    await requireLease(call);
+    const { undos, suspended, dead_reason } = await call.client.workflows.undo(call.params.queue, call.body);
+    if (suspended) return { suspended };
+    return undos.length > 0 ? { undos } : { dead: true, reason: dead_reason };
   },
 });
 
@@ -130,11 +194,12 @@ const failStep = route({
   body: Type.Object({
     ...WRITE,
     // biome-ignore lint/suspicious/noThenProperty: its value is no function
-    then: Type.Enum(['continue', 'retry', 'end'], {
+    then: Type.Enum(['continue', 'retry', 'end', 'refused'], {
       description:
         '`continue` records a final failure, after which the handler continues. `retry` counts a failed attempt of the ' +
         'step, and starts its backoff. `end` only names the step for the status, and is followed by a nack. Without a ' +
-        '`name` it may also precede the first action, in order to store `on_abort`.',
+        '`name` it may also precede the first action, in order to store `on_abort` and `version`. `refused` says ' +
+        'that the action of a final step has had no effect, and drops its start record.',
     }),
     ...Type.AllOptional({
       name: StepName,
@@ -148,7 +213,8 @@ const failStep = route({
           next: Type.Optional(NextCall),
         },
         {
-          description: 'Required with `name`, except for `end`. Later runs get these fields as the value of the entry.',
+          description:
+            'Required with `name`, except for `end` and `refused`. Later runs get these fields as the value of the entry.',
         },
       ),
       last_attempt: Type.Boolean({ description: "Whether this is the message's last attempt." }),
@@ -160,6 +226,9 @@ const failStep = route({
       start_index: StartIndex,
       before: shortText('The finished entry before which the handler has seen this failure.'),
       aborted: Type.Boolean({ description: 'The error is that of an abort. After `end`, a nack gives that outcome.' }),
+      exhausted: Type.Boolean({
+        description: "For `end`: the dead letter that follows is no refusal, which matters to a child's parent.",
+      }),
       attempt: Type.Integer({
         minimum: 1,
         maximum: 2 ** 32 - 1,
@@ -176,8 +245,9 @@ const failStep = route({
   replies: { 200: Type.Object({ step: Type.Optional(Step), ...ABORT }) },
   async handle(call) {
     const { then: after, error, last_attempt = false, final, ...fields } = call.body;
-    if (after !== 'end' && (fields.name === undefined || error === undefined))
-      throw invalidField(error ? 'name' : 'error', `is required with then "${after}"`);
+    const lacks_error = error === undefined && after !== 'refused';
+    if (after !== 'end' && (fields.name === undefined || lacks_error))
+      throw invalidField(lacks_error ? 'error' : 'name', `is required with then "${after}"`);
     if (after === 'retry' && fields.attempt === undefined)
       throw invalidField('attempt', 'is required with then "retry"');
     for (const each of [error, ...(error?.members ?? [])]) checkJson('error.fields', each?.fields ?? '{}');
@@ -297,10 +367,11 @@ const spawn = route({
           'Stores one child, whose outcome becomes the value of the entry once a suspension names it as `pending`. ' +
           "It needs the right `read` on the child's group.",
       }),
-      on_dead_child: Type.Enum(['fail', 'wait'] as const, {
+      on_dead_child: Type.Enum(['fail', 'wait', 'wait_unless_refused'] as const, {
         description:
           'With `wait`, a child that is a dead letter stays unfinished until it is redriven and ends, or is dropped. ' +
-          'That needs feature level 7. The default is `fail`.',
+          'That needs feature level 7. With `wait_unless_refused`, which needs level 8, a refusal is its outcome. ' +
+          'The default is `fail`.',
       }),
       timeout_ms: duration('With `invoke`: the longest wait for the child.'),
       start_index: StartIndex,
@@ -344,7 +415,13 @@ const continueAsNew = route({
     value: jsonText('The value of up to 1 MiB that the next run gets in its `start`.'),
     send: Type.Optional(AckSends),
   }),
-  replies: { 200: Type.Object({}) },
+  replies: {
+    200: Type.Object({
+      abort_requested: Type.Optional(
+        Type.Boolean({ description: 'Set if the workflow has not continued, and its worker must call `/undo`.' }),
+      ),
+    }),
+  },
   async handle(call) {
     const { send = [], ...fields } = call.body;
     checkValue('carried', fields.value);
@@ -352,8 +429,8 @@ const continueAsNew = route({
     if (send.length > 0 && call.bytes.length > SMALL_BYTES_MAX) await call.exchange.waitToSend(call.bytes.length);
     const read = (json: (typeof send)[number], path: string) => toMessage(json, path, call.clock);
     const [sends] = sendsOf(call, [{ send }], read, () => 'send');
-    await call.client.workflows.continueAsNew(call.params.queue, { sends, ...fields });
-    return {};
+    const { abort_requested } = await call.client.workflows.continueAsNew(call.params.queue, { sends, ...fields });
+    return abort_requested ? { abort_requested } : {};
   },
 });
 
@@ -391,6 +468,7 @@ export const STEP_ROUTES: readonly Route[] = [
   suspend,
   spawn,
   continueAsNew,
+  undo,
   reportRunningSteps,
 ];
 

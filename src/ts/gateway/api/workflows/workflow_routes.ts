@@ -106,6 +106,7 @@ export const ChildrenPage = Type.Object({
           outcome: Type.Enum(CHILD_OUTCOMES, { description: 'The first outcome of the child.' }),
           dead: Type.Boolean({ description: 'Set for a dead letter for which the parent waits.' }),
           reason: Type.String({ description: 'The last error of a dead letter, or the reason of an abort.' }),
+          refused: Type.Boolean({ description: 'Set for a dead letter that its handler has refused.' }),
           ...RESULT_FIELDS,
         }),
       },
@@ -142,13 +143,14 @@ const listChildren = route({
     if (!/^\d{0,6}$/.test(after)) throw invalidField('after', 'must be the next of an earlier page');
     const from = after === '' ? 0 : Number(after) + 1;
     const page = await client.workflows.listChildren(params.queue, params.id, { from, ...query });
-    const children = page.children.map(({ index, queue, id, outcome, reason, is_dead, ...result }) => {
+    const children = page.children.map(({ index, queue, id, outcome, reason, refused, is_dead, ...result }) => {
       return {
         index,
         queue,
         ...(id && { id }),
         ...(outcome && { outcome }),
         ...(reason && { reason }),
+        ...(refused && { refused }),
         ...(is_dead && { dead: true }),
         ...resultJson(result),
       };

@@ -73,6 +73,7 @@ const RULES: Rules = {
   step: useOfStep,
   fail_step: useOfStep,
   continue_as_new: useOfStep,
+  undo: ({ reason }) => useOfStep({ record: reason }),
   signal: (signal, { partition }) =>
     signal.record.length <= SMALL_STEP_BYTES_MAX && endsWait(partition(), signal) ? 'paced' : 'work',
   controls: () => 'work',

@@ -137,14 +137,15 @@ export class StatusClient {
     id: string,
     { group, reason = '', force }: { readonly group?: string; readonly reason?: string; readonly force?: boolean },
     options?: CallOptions,
-  ): Promise<FoundMessage & { readonly abort_applied: boolean }> {
+  ): Promise<FoundMessage & { readonly abort_applied: boolean; readonly too_late: boolean }> {
     const run = async (queue: QueueEntry, group_id: number) => {
       const { index, id: number } = requireId(queue, id);
       const fields = { id: number, reason: cutText(reason, REASON_BYTES_MAX), force };
       const reply = await this.#connection.callPartition('AbortMessage', { queue, index, group_id }, fields, options);
       const found = await this.#toFound(queue, index, reply, options);
       const selected = found.groups.filter((each) => each.group === (group ?? each.group));
-      return { abort_applied: isAbortApplied(queue, selected), ...found };
+      const too_late = selected.some(({ details }) => details?.undos?.is_too_late);
+      return { abort_applied: !too_late && isAbortApplied(queue, selected), too_late, ...found };
     };
     return group === undefined
       ? this.#catalog.withQueue(name, options, (queue) => run(queue, 0))
@@ -328,6 +329,8 @@ export function locate(
 function isAbortApplied({ settings }: QueueEntry, statuses: FoundMessage['groups']): boolean {
   const has_open_letter = statuses.some(({ state, reason, details }) => {
     if (details?.outcome !== 'dead_lettered' || reason === HISTORY_LOST) return false;
+    // A dead letter with open undos stays in its group.
+    if (state === 'dead' && details.abort_requested && details.undos?.pending) return false;
     return Boolean(settings?.dead_letter_queue) || (state === 'dead' && !details.abort_requested);
   });
   return !has_open_letter && statuses.some(({ details }) => details?.outcome === 'aborted' || details?.abort_requested);

@@ -1,5 +1,5 @@
-import { KEY_BYTES_MAX } from '../../../common/queue_api/api_limits.js';
-import { cutText } from '../../../common/text/error_text.js';
+import { ERROR_BYTES_MAX, KEY_BYTES_MAX } from '../../../common/queue_api/api_limits.js';
+import { cutText, NO_REASON } from '../../../common/text/error_text.js';
 import {
   type ChildOutcome,
   encode,
@@ -7,8 +7,9 @@ import {
   type QueueEntry,
   type RunningStep,
   type StepResponse,
+  type UndoResponse,
 } from '../../../protocol/messages.js';
-import { hasReason, QueueError } from '../../../protocol/queues/errors.js';
+import { checkArgument, hasReason, QueueError } from '../../../protocol/queues/errors.js';
 import { parseReceipt, type Receipt } from '../../../protocol/queues/ids.js';
 import { checkBatch, SIGNAL_VALUE_BYTES_MAX } from '../../../protocol/queues/limits.js';
 import { checkMessage } from '../../../protocol/queues/message.js';
@@ -39,6 +40,14 @@ export interface JournalWrite {
   readonly on_abort?: 'signal' | 'throw' | undefined;
   /** For a step with an action: it can depend only on the entries below this index. */
   readonly start_index?: number | undefined;
+  /** The version of the handler. A workflow keeps that of its first write. */
+  readonly version?: number | undefined;
+}
+
+/** The value of a step, the start of the next one, or both. */
+export interface StepRecord extends JournalWrite, Pick<ArgumentsOf<'RecordStep'>, 'name' | 'value' | 'outer'> {
+  /** A step with an undo has an `action_key`, and a final one has `final`. */
+  readonly begin?: { readonly name: string; readonly action_key?: string; readonly final?: boolean } | undefined;
 }
 
 /** Names a step of a leased message. */
@@ -69,6 +78,8 @@ export interface StepFailure
   /** @default 'run' */
   readonly kind?: keyof typeof StepKind;
   readonly aborted?: boolean;
+  /** For `end`: the dead letter that follows is no refusal. */
+  readonly exhausted?: boolean;
 }
 
 /** The end of a run that continues as new. */
@@ -98,8 +109,8 @@ export interface SpawnPart extends StepName {
   readonly done?: boolean;
   /** Whether the parent gets the children's results and reasons. */
   readonly shares_details: boolean;
-  /** With `wait`, a child has no outcome while it is a dead letter. */
-  readonly on_dead_child?: 'fail' | 'wait';
+  /** With `wait`, a child has no outcome while it is a dead letter. `wait_unless_refused` excepts a refusal. */
+  readonly on_dead_child?: 'fail' | 'wait' | 'wait_unless_refused';
   /** Makes the only message the child of an invoke, which waits for up to `timeout_ms`. */
   readonly invoke?: boolean;
   readonly timeout_ms?: number;
@@ -117,7 +128,10 @@ export interface ChildPage {
 /** The partition of a lease, and the fields that every write under it has. */
 interface ResolvedLease {
   readonly partition: { readonly queue: QueueEntry; readonly index: number; readonly group_id: number };
-  readonly fields: Pick<ArgumentsOf<'RecordStep'>, 'id' | 'lease' | 'generation' | 'catches_abort' | 'start_rank'>;
+  readonly fields: Pick<
+    ArgumentsOf<'RecordStep'>,
+    'id' | 'lease' | 'generation' | 'catches_abort' | 'start_rank' | 'version'
+  >;
 }
 
 /** Records the steps of workflows, signals them, and lists their children. A value is JSON text, or '' for none. */
@@ -137,14 +151,14 @@ export class WorkflowClient {
     return this.#catalog.withQueue(name, options, check);
   }
 
-  /** Records the value of a step. The reply has the first value that was recorded under its name. */
-  async record(
-    queue: string,
-    step: StepName & Pick<ArgumentsOf<'RecordStep'>, 'value' | 'outer'>,
-    options?: CallOptions,
-  ): Promise<StepResponse> {
-    const { name, value = '', outer } = step;
-    checkEntry(name, value);
+  /** Records the value of a step, and then a start. The reply has the first value that was recorded under the name. */
+  async record(queue: string, step: StepRecord, options?: CallOptions): Promise<StepResponse> {
+    const { name = '', value = '', outer, begin } = step;
+    if (name !== '' || begin === undefined) checkEntry(name, value);
+    if (begin !== undefined) {
+      const has_one = Boolean(begin.action_key) !== Boolean(begin.final);
+      checkArgument(has_one, 'begin needs either an action_key or final', 'begin');
+    }
     const lease = await this.#leaseOf(queue, step, options);
     // A store of release 0.4.0 would refuse the request for its size, and not name the limit.
     if (Buffer.byteLength(value) > SIGNAL_VALUE_BYTES_MAX) {
@@ -152,7 +166,19 @@ export class WorkflowClient {
       if (!(await this.#connection.levels.has('workflow_control', options, stores)))
         checkEntry(name, value, SIGNAL_VALUE_BYTES_MAX);
     }
-    return this.#step(lease, { name, value, outer }, options);
+    return this.#step(lease, { name, value, outer, begin }, options);
+  }
+
+  /** Asks which steps to undo next. With `reason`, the handler has refused the message. */
+  async undo(
+    queue: string,
+    request: JournalWrite & { readonly reason?: string | undefined },
+    options?: CallOptions,
+  ): Promise<UndoResponse> {
+    const { partition, fields } = await this.#leaseOf(queue, request, options);
+    const { id, lease, generation } = fields;
+    const reason = request.reason === undefined ? '' : cutText(request.reason, ERROR_BYTES_MAX) || NO_REASON;
+    return this.#connection.callPartition('Undo', partition, { id, lease, generation, reason }, options);
   }
 
   /** Records a final failure or a failed attempt of a step, or names the step whose error has ended the handler. */
@@ -167,6 +193,7 @@ export class WorkflowClient {
       before,
       outer,
       is_abort,
+      is_exhausted: failure.exhausted,
       after: AfterFailure[after],
       kind: StepKind[kind],
     };
@@ -182,15 +209,18 @@ export class WorkflowClient {
     return this.#step(await this.#leaseOf(queue, wait, options), fields, options);
   }
 
-  /** Ends the lease, replaces the journal by a value, stores some messages and makes the message ready again. */
-  async continueAsNew(queue: string, continuation: Continuation, options?: CallOptions): Promise<void> {
+  /**
+   * Ends the lease, replaces the journal by a value, stores some messages and makes the message ready again. A reply with
+   * `abort_requested` has done none of that.
+   */
+  async continueAsNew(queue: string, continuation: Continuation, options?: CallOptions): Promise<StepResponse> {
     const { value = '', sends: messages = [] } = continuation;
     checkEntry('carried', value);
     const { partition, fields } = await this.#leaseOf(queue, continuation, options);
     const first_number = this.#connection.environment.random() % 2 ** 32;
     const [sends] = await bindSends(this.#connection, this.#catalog, [messages], first_number, options);
     if (sends instanceof QueueError) throw sends;
-    await this.#connection.callPartition('ContinueAsNew', partition, { value, sends, ...fields }, options);
+    return this.#connection.callPartition('ContinueAsNew', partition, { value, sends, ...fields }, options);
   }
 
   /** Stores those children of a part that the spawn lacks. The reply's value is the number of its children so far. */
@@ -222,11 +252,13 @@ export class WorkflowClient {
     // The parent's store forwards the children later, so the stores of their queue need the features too.
     await this.#connection.levels.check('workflows', options, target.partitions);
     const { body_digests = [] } = part;
-    const waits_if_dead = part.on_dead_child === 'wait';
+    const fails_if_refused = part.on_dead_child === 'wait_unless_refused';
+    const waits_if_dead = part.on_dead_child === 'wait' || fails_if_refused;
+    if (fails_if_refused) await this.#connection.levels.check('undos', options, target.partitions);
     if (waits_if_dead) await this.#connection.levels.check('dead_children', options, target.partitions);
     const seed = BigInt(this.#connection.environment.random());
     const sends = messages.map((each, at) => toForwarded(target, partitionOf(target, each, seed, at), each));
-    return store({ first_index, child_group_id, shares_details, waits_if_dead, sends, body_digests });
+    return store({ first_index, child_group_id, shares_details, waits_if_dead, fails_if_refused, sends, body_digests });
   }
 
   /** Stores a signal for a message. A `late` one will not be read. */
@@ -306,7 +338,8 @@ export class WorkflowClient {
       throw new QueueError('invalid_receipt', `this is not a receipt of queue "${name}"`, false, 'receipt');
     const [queue, { index, group_id, id, lease }] = parsed;
     const start_rank = (write.start_index ?? -1) + 1;
-    const fields = { id, lease, start_rank, generation: write.generation, catches_abort: write.on_abort === 'throw' };
+    const { generation, version } = write;
+    const fields = { id, lease, start_rank, generation, version, catches_abort: write.on_abort === 'throw' };
     return { partition: { queue, index, group_id }, fields };
   }
 

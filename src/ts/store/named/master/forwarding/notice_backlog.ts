@@ -7,7 +7,7 @@ import { ResultNote } from '../../../../protocol/queues/methods.js';
 import { CHILD_OUTCOMES } from '../../../../protocol/queues/workflows.js';
 import { targetOf } from '../../context.js';
 import type { Partition } from '../../replicated/leases/partition.js';
-import type { ChildSender } from '../../replicated/workflows/children.js';
+import { ChildFlag, type ChildSender, OUTCOME_BITS } from '../../replicated/workflows/children.js';
 import { LEASE_EXPIRED } from '../results/reports.js';
 import { reasonOf } from '../results/settlement.js';
 import { Absence, type Backlog, type BacklogKind, type BacklogTools, partitionKey } from './backlog.js';
@@ -48,13 +48,20 @@ export function noticeBacklog(tools: BacklogTools, source_partition: Partition, 
       const idOf = messageIdFormatter(partition.queue, partition.index);
       const outcomes = refs.map((ref) => {
         const { id, number, note, state, outcome: code } = to.notices.rowOf(ref);
-        const outcome = CHILD_OUTCOMES[code];
+        const outcome = CHILD_OUTCOMES[code & OUTCOME_BITS];
+        const refused = outcome === 'dead_lettered' && (code & ChildFlag.is_refused) !== 0;
+        const had_undo = (code & ChildFlag.had_undo) !== 0;
         const record = ref.length > 0 ? records.next().value : undefined;
         const details: Init<ChildOutcome> =
           outcome === 'acknowledged'
             ? { result_note: note, result: record }
             : { reason: reasonOf(Buffer.from(record ?? (note === ResultNote.STORED ? LEASE_EXPIRED : '')).toString()) };
-        return { number, state, child: { queue: partition.queue.name, id: idOf(id), outcome, ...details } };
+        return {
+          number,
+          state,
+          had_undo,
+          child: { queue: partition.queue.name, id: idOf(id), outcome, refused, ...details },
+        };
       });
       const request = { queue_uid: from.queue_uid, partition: partition.index, outcomes };
       return {

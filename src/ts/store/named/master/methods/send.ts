@@ -156,6 +156,7 @@ function checkChild(context: QueueContext, partition: Partition, parent: Message
   );
   context.checkFeature(context.paxosGroupOf(partition), 'workflows');
   if (parent.waits_if_dead) context.checkFeature(context.paxosGroupOf(partition), 'dead_children');
+  if (parent.fails_if_refused) context.checkFeature(context.paxosGroupOf(partition), 'undos');
   // A child whose group is missing counts as lost, so it must wait for a group that is still being created.
   if (parent.child_group_id > partition.queue.last_group_id) partition.group(parent.child_group_id);
 }

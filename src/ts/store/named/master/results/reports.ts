@@ -12,6 +12,7 @@ import {
   type MessageDetails,
   type QueueTarget,
   type StoredMessage,
+  type UndoStatus,
 } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import type { QueueContext } from '../../context.js';
@@ -20,6 +21,7 @@ import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { RecordLocation } from '../../replicated/leases/message_ref.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { type MessageStatus, statusesOf } from '../../replicated/leases/status.js';
+import { versionOf } from '../../replicated/workflows/versions.js';
 import type { RateLimits } from '../methods/rate_limits.js';
 import { isRecorded, type StepRecords, stepRecordsOf } from '../workflows/current_steps.js';
 import { reasonOf } from './settlement.js';
@@ -39,6 +41,8 @@ export interface Report {
   readonly steps: StepRecords | undefined;
   readonly children: ChildCounts | undefined;
   readonly awaited: { readonly dead: number; readonly replaced: number } | undefined;
+  readonly undos: UndoStatus | undefined;
+  readonly version: number | undefined;
 }
 
 /** Makes reports, and reads their texts from the log. */
@@ -68,7 +72,11 @@ export class Reporter {
     const parent = group?.workflows?.parentOf(group, id);
     const children = parent && { total: parent.total, acknowledged: parent.acknowledged, failed: parent.failed };
     const awaited = group?.workflows?.awaitedChildrenOf(group, id);
-    return { group_id: group?.entry.group_id ?? 0, status, local, children, awaited, steps: stepRecordsOf(group, id) };
+    const undos = group?.workflows?.undos.statusOf(group, id);
+    const journal = group?.workflows?.journals.get(group, id);
+    const version = journal && group?.workflows ? versionOf(group.workflows.journals, journal) : undefined;
+    const steps = stepRecordsOf(group, id);
+    return { group_id: group?.entry.group_id ?? 0, status, local, children, awaited, undos, version, steps };
   }
 
   /** Reports on a message in every group, or in one. There is no report if the partition does not have the message. */
@@ -94,7 +102,7 @@ export class Reporter {
       location === null ? LEASE_EXPIRED : Buffer.from(contents.get(location) ?? []).toString();
     const nameAt = (location: RecordLocation | undefined): string | undefined =>
       location && decode('JournalEntry', contents.get(location) ?? new Uint8Array(0)).name;
-    return reports.map(({ group_id, status, local, children, awaited, steps }, at) => {
+    return reports.map(({ group_id, status, local, children, awaited, undos, version, steps }, at) => {
       const { state, ref, outcome, waiting_for, due_ms, failures, errors_omitted, note, reason = null } = status;
       const errors = failures.map(({ attempt, at_ms, location }) => ({ attempt, at_ms, reason: errorAt(location) }));
       const { abort_requested, replaced_by, started_ms, finished_ms, blocked_by, blocks_key } = status;
@@ -118,6 +126,8 @@ export class Reporter {
           result_note: note,
           result,
           children,
+          undos,
+          version,
           dead_children: awaited?.dead,
           replaced_children: awaited?.replaced,
           journal: names ? { ...journals[at], ...names } : journals[at],
@@ -136,11 +146,11 @@ export function textsOf({ status: { failures, reason, result }, steps }: Report)
 }
 
 /** A digest that changes with a report. It leaves out the times, because each extension of a lease moves one. */
-export function tagOf({ status, local, steps, children, awaited }: Report): string {
+export function tagOf({ status, local, steps, children, awaited, undos }: Report): string {
   const { state, outcome, waiting_for, ref, failures, abort_requested } = status;
   const step = steps?.waiting_step && [steps.waiting_step.instance, steps.waiting_step.offset];
   const replicated = [state, outcome, waiting_for, ref.attempts, failures.at(-1)?.at_ms, abort_requested];
-  const text = JSON.stringify([replicated, step, children, awaited, local]);
+  const text = JSON.stringify([replicated, step, children, awaited, local, ...(undos ? [undos] : [])]);
   return hash('sha256', text, 'base64url').slice(0, TAG_LENGTH);
 }
 

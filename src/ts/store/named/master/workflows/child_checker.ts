@@ -137,6 +137,7 @@ export class ChildChecker {
       const numbers: number[] = [];
       const abort: number[] = [];
       const replaced: number[] = [];
+      const stopped: number[] = [];
       let owner = spawned.ownerOf(next);
       for (const number of to.unfinished.from(next)) {
         if (numbers.length === context.limits.checked_children_max) break;
@@ -153,11 +154,13 @@ export class ChildChecker {
         }
         numbers.push(number);
         if (is_aborted) abort.push(number);
-        if (is_aborted && is_replaced) replaced.push(number);
+        if (!is_aborted || !is_replaced) continue;
+        replaced.push(number);
+        if (partition.control?.workflows?.undos.isUndoing({ number: owner.parent?.journal ?? 0 })) stopped.push(number);
       }
       if (numbers.length === 0) continue;
       const shown_dead = new Set(numbers.filter((number) => to.dead.has(number)));
-      const reply = queue && (await this.#ask(partition, queue, to, { numbers, abort, replaced }));
+      const reply = queue && (await this.#ask(partition, queue, to, { numbers, abort, replaced, stopped }));
       const { ids = [], dead = [], reported = [] } = reply ?? {};
       const missing = numbers.filter((number, at) => !ids[at] && to.unfinished.has(number));
       // A restore may have removed an outcome, which the child's partition does not report again.
@@ -176,7 +179,7 @@ export class ChildChecker {
     partition: Partition,
     queue: QueueEntry,
     to: ChildTarget,
-    children: Partial<Pick<CheckChildrenRequest, 'numbers' | 'abort' | 'replaced'>>,
+    children: Partial<Pick<CheckChildrenRequest, 'numbers' | 'abort' | 'replaced' | 'stopped'>>,
   ): Promise<CheckChildrenResponse> {
     const request = { queue_uid: partition.queue.queue_uid, partition: partition.index, ...children };
     return this.#connection.callPartition('CheckChildren', { queue, index: to.partition }, request, CALL_OPTIONS);

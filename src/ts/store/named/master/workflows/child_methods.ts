@@ -32,6 +32,7 @@ import { optionalHash } from './names.js';
 
 const ABORT_REASON = Buffer.from('the parent was aborted');
 const REPLACED_REASON = Buffer.from('a redrive of the parent has replaced this child');
+const STOPPED_REASON = Buffer.from('the parent undoes its steps');
 
 /** Handles a ReportChildren request on the parents' partition. Resolves to the number of first outcomes. */
 export async function reportChildren(
@@ -47,7 +48,8 @@ export async function reportChildren(
   const added_bytes = new Map<number, number>();
   const children: Init<EndedChild>[] = [];
   const follows_dead = context.hasFeature(paxos_group, 'dead_children');
-  for (const { number, child, state: reported } of outcomes) {
+  const has_undos = context.hasFeature(paxos_group, 'undos');
+  for (const { number, child, state: reported, had_undo } of outcomes) {
     checkInteger('state', reported, 0, ChildState.redriven);
     checkArgument(child !== undefined, 'each child needs an outcome');
     if (spawned?.isUnfinished(request, number) !== true) continue;
@@ -55,21 +57,22 @@ export async function reportChildren(
     if (!follows_dead && !hasOutcome(reported)) continue;
     const state = follows_dead ? reported : ChildState.ended;
     const { parent } = spawned.ownerOf(number);
-    const { queue, id, outcome } = child;
+    const { queue, id, outcome, refused } = child;
     const failed = outcome !== 'acknowledged';
+    const marks = has_undos ? { had_undo, is_refused: refused || outcome === 'aborted' } : {};
     // The command has the record even if the parent's journal is gone, because a restore may bring that back.
     if (parent === undefined || !hasOutcome(state) || (!failed && child.result_note === ResultNote.NONE)) {
-      children.push({ number, state, failed });
+      children.push({ number, state, failed, ...marks });
       continue;
     }
     const detail_bytes = child.result.length + Buffer.byteLength(child.reason);
     const bytes = (added_bytes.get(parent.key) ?? 0) + detail_bytes;
     if (detail_bytes === 0 || (has_disk && parent.detail_bytes + bytes <= CHILD_DETAILS_BYTES_MAX)) {
       added_bytes.set(parent.key, bytes);
-      children.push({ number, state, failed, detail_bytes, record: encode('ChildOutcome', child) });
+      children.push({ number, state, failed, detail_bytes, record: encode('ChildOutcome', child), ...marks });
     } else {
-      const record = encode('ChildOutcome', { queue, id, outcome, result_note: ResultNote.NO_SPACE });
-      children.push({ number, state, failed, record });
+      const record = encode('ChildOutcome', { queue, id, outcome, refused, result_note: ResultNote.NO_SPACE });
+      children.push({ number, state, failed, record, ...marks });
     }
   }
   return children.length === 0 ? 0 : context.apply(target, 'children_ended', { queue_uid, partition, children });
@@ -90,16 +93,22 @@ export async function checkChildren(
   const replaced = new Set(
     context.hasFeature(context.paxosGroupOf(target), 'replaced_children') ? request.replaced : [],
   );
+  const stopped = new Set(context.hasFeature(context.paxosGroupOf(target), 'undos') ? request.stopped : []);
+  const reasonFor = (number: number): Buffer => {
+    if (!replaced.has(number)) return ABORT_REASON;
+    return stopped.has(number) ? STOPPED_REASON : REPLACED_REASON;
+  };
   const { aborted_children_max } = context.limits;
-  for (const are_replaced of [true, false]) {
-    const reason = are_replaced ? REPLACED_REASON : ABORT_REASON;
-    const selected = abort.filter((number) => replaced.has(number) === are_replaced);
+  for (const reason of [STOPPED_REASON, REPLACED_REASON, ABORT_REASON]) {
+    const are_replaced = reason !== ABORT_REASON;
+    const selected = abort.filter((number) => reasonFor(number) === reason);
     const ids = selected.map(idOf).filter((id) => workflows?.child_lifecycle.needsAbort(id, are_replaced));
     for (let at = 0; at < ids.length; at += aborted_children_max)
       await context.apply(target, 'abort_children', {
         ids: ids.slice(at, at + aborted_children_max),
         reason,
         are_replaced,
+        keeps_acks: reason === STOPPED_REASON,
       });
   }
   const dead = numbers.filter((number) => workflows?.children.isDead(idOf(number)));

@@ -1,4 +1,5 @@
 /** Reads the names and values of a journal's entries from the log. */
+import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import { decode, encode, type Init, type JournalDetails, type JournalEntry } from '../../../../protocol/messages.js';
 import { JOURNAL_BYTES_MAX } from '../../../../protocol/queues/limits.js';
 import { EntryKind, MISSED_SIGNAL, StepKind, valueFields } from '../../../../protocol/queues/workflows.js';
@@ -6,14 +7,18 @@ import type { RecordReader } from '../../record_reader.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { RecordLocation } from '../../replicated/leases/message_ref.js';
 import { locationOf } from '../../replicated/leases/row_table.js';
-import { type Entry, inFinishedOrder } from '../../replicated/workflows/journal_rows.js';
+import { namesOf } from '../../replicated/workflows/dependents.js';
+import { type Entry, inFinishedOrder, type StartRow } from '../../replicated/workflows/journal_rows.js';
 import { ENTRY_OVERHEAD_BYTES, type Journal, type SourcedEntry } from '../../replicated/workflows/journals.js';
 import { isJoined } from '../../replicated/workflows/spawned.js';
 import type { Workflows } from '../../replicated/workflows/state.js';
+import { StartState } from '../../replicated/workflows/undos.js';
+import { versionOf } from '../../replicated/workflows/versions.js';
 import { hashText } from './names.js';
 
 const NO_BYTES = new Uint8Array(0);
 const BLANK = decode('JournalEntry', NO_BYTES);
+const BLANK_START = { ...BLANK, kind: EntryKind.start, ...valueFields(EntryKind.start, '') };
 const AT_GAP = JSON.stringify({
   name: 'PhxQueueError',
   message: MISSED_SIGNAL,
@@ -29,8 +34,11 @@ export interface UnreadEntry {
   build(records: readonly Uint8Array[]): JournalEntry;
 }
 
-/** What a worker gets with a message: the start of its run if that is special, the finished entries and the pending ones. */
-export function deliveredEntries(group: LeaseGroup, id: number): UnreadEntry[] {
+/**
+ * What a worker gets with a message: the start of its run if that is special, the finished entries and the pending ones.
+ * A worker that has declared `stable_keys` gets the start of every workflow that has begun. Others do not expect it.
+ */
+export function deliveredEntries(group: LeaseGroup, id: number, has_declared = false): UnreadEntry[] {
   const { workflows } = group;
   const journal = workflows?.journals.get(group, id);
   if (workflows === null || journal === undefined) return [];
@@ -40,7 +48,54 @@ export function deliveredEntries(group: LeaseGroup, id: number): UnreadEntry[] {
   const repeats = workflows.journals
     .repeatsOf(journal)
     .map(({ name_hash, count }) => ({ name_hash: hashText(name_hash), count }));
-  return [...startOf(workflows, journal, true, repeats), ...listed.map((each) => toUnread(each, 0))];
+  const start = startOf(workflows, journal, true, repeats);
+  const is_special = start.length > 0 || has_declared || (versionOf(workflows.journals, journal) ?? 0) > 0;
+  if (!is_special || !hasFeature(workflows.level, 'workflow_versions'))
+    return [...start, ...listed.map((each) => toUnread(each, 0))];
+  return [...withProgress(workflows, journal, entries, start[0]), ...listed.map(withNesting)];
+}
+
+/** Adds the version and the undos of a workflow that has begun to its entry `start`. */
+function withProgress(
+  { journals, undos }: Workflows,
+  journal: Journal,
+  entries: readonly Entry[],
+  start: UnreadEntry | undefined,
+): UnreadEntry[] {
+  const version = versionOf(journals, journal);
+  if (version === undefined) return start === undefined ? [] : [start];
+  const has_undos = undos.has(journal);
+  const undoing = undos.isUndoing(journal);
+  const starts = has_undos ? journals.sections.starts.list(journal) : [];
+  const begun = starts.filter(({ state }) => state === StartState.open || state === StartState.due);
+  const is_sequential = isSequential(entries, begun);
+  const build = (records: readonly Uint8Array[]): JournalEntry => ({
+    ...(start?.build(records.slice(begun.length)) ?? BLANK_START),
+    begun: records.slice(0, begun.length).map((record) => decode('JournalEntry', record).name),
+    version,
+    has_undos,
+    undoing,
+    is_sequential,
+  });
+  const records = [...begun, ...(start?.records ?? [])];
+  return [{ length: records.reduce((sum, { length }) => sum + length, 0), records, build }];
+}
+
+/** Whether a handler has finished a step, and has begun each of its steps after the end of the one before. */
+function isSequential(entries: readonly Entry[], begun: readonly StartRow[]): boolean {
+  const outermost = entries.filter(({ outer_hash }) => outer_hash === 0);
+  const finished = inFinishedOrder(outermost);
+  const open = outermost.filter(({ is_open }) => is_open);
+  const recorded = namesOf(entries);
+  const unfinished = open.length + begun.filter(({ name_hash }) => !recorded.has(name_hash)).length;
+  const follows = ({ start_rank }: Entry, at: number): boolean => start_rank > (finished[at - 1]?.rank ?? 0);
+  return finished.length > 0 && unfinished <= 1 && [...finished, ...open].every(follows);
+}
+
+function withNesting(entry: SourcedEntry): UnreadEntry {
+  const unread = toUnread(entry, 0);
+  if (entry.outer_hash === 0) return unread;
+  return { ...unread, build: (records) => Object.assign(unread.build(records), { nested: true }) };
 }
 
 /** Prepares an entry for a reply. A list of finished entries needs no `rank`, because its order shows that. */
@@ -104,7 +159,7 @@ export interface SelectedJournals {
 
 /** The parts of a `JournalDetails`, before they are read. */
 interface UnreadDetails {
-  /** The steps, the retries, the start, the signals, and the wait if that is for any signal. */
+  /** The steps, the retries, the start, the signals, a wait for any signal, the pending undos and the undone steps. */
   readonly lists: readonly (readonly UnreadEntry[])[];
   readonly counts: Pick<JournalDetails, 'missed_signals' | 'step_count'>;
 }
@@ -146,6 +201,8 @@ function selectDetails(group: LeaseGroup, workflows: Workflows, journal: Journal
     startOf(workflows, journal, since_ms < 0),
     signals.map((signal) => nameOnly(signal, { at_ms: signal.time_ms, is_late: signal.is_late })),
     wait?.kind === StepKind.any_signal ? [toUnread({ ...wait, time_ms: 0 }, 0)] : [],
+    workflows.undos.pendingOf(group, journal).map((each) => nameOnly(each, {})),
+    workflows.undos.undoneOf(journal).map((each) => nameOnly(each, {})),
   ];
   const missed_signals = journals.sections.signal_counts.get(journal)?.missed ?? 0;
   return { lists, counts: { missed_signals, step_count: finished.length } };
@@ -156,9 +213,15 @@ async function readDetails(
   queue_id: number,
   { lists, counts }: UnreadDetails,
 ): Promise<Init<JournalDetails>> {
-  const [steps, retries, starts, signals, waits] = await readEntries(reader, queue_id, lists);
+  const [steps, retries, starts, signals, waits, pending = [], undone = []] = await readEntries(
+    reader,
+    queue_id,
+    lists,
+  );
   const awaited_signals: string[] = JSON.parse(waits?.[0]?.newer_value || '[]');
-  return { steps, retries, start: starts?.[0], signals, awaited_signals, ...counts };
+  const pending_undos = pending.map(({ name }) => name);
+  const undone_steps = undone.map(({ name }) => name);
+  return { steps, retries, start: starts?.[0], signals, awaited_signals, pending_undos, undone_steps, ...counts };
 }
 
 /** The entry `start`, unless it would say nothing. */

@@ -1,5 +1,6 @@
 /** Turns the names of steps and signals into the hashes by which the replicas know them. */
 import { checkKey } from '../../../../protocol/queues/limits.js';
+import { UNDO_PREFIX } from '../../../../protocol/queues/workflows.js';
 import { digestOf } from '../../replicated/leases/digests.js';
 
 const CACHED_NAMES_MAX = 1_000;
@@ -30,6 +31,11 @@ export function hashOfStep(name: string): number {
   const hash = hashOf(name);
   step_hashes.set(name, hash);
   return hash;
+}
+
+/** If a name is that of an undo, returns the hash of the step that it undoes, and otherwise 0. */
+export function undoneHashOf(name: string): number {
+  return name.startsWith(UNDO_PREFIX) ? hashOfStep(name.slice(UNDO_PREFIX.length)) : 0;
 }
 
 /** The hash of a name in an optional field of a request, or 0 without one. Throws QueueError if the name is invalid. */

@@ -12,6 +12,7 @@ import { JournalReleaser, oldestTimes } from './journal_releaser.js';
 import { signalMessage } from './signal_method.js';
 import { SignalWaits } from './signal_waits.js';
 import { continueAsNew, failStep, recordStep } from './step_methods.js';
+import { undo } from './undo_method.js';
 
 /** A new master leaves older acks out of its log, because the previous master has reported them. */
 const REPORTED_AGE_MS_MAX = 60_000;
@@ -21,6 +22,7 @@ export type WorkflowMethod =
   | 'RecordStep'
   | 'FailStep'
   | 'ContinueAsNew'
+  | 'Undo'
   | 'SignalMessage'
   | 'AwaitSignal'
   | 'ReportSteps'
@@ -47,6 +49,7 @@ export class WorkflowService {
       RecordStep: (target, request) => recordStep(context, reader, target, request),
       FailStep: (target, request) => failStep(context, reader, target, request),
       ContinueAsNew: (target, request) => continueAsNew(context, reader, target, request),
+      Undo: (target, request) => undo(context, reader, target, request),
       SignalMessage: (target, request) => signalMessage(context, target, request),
       AwaitSignal: (target, request, caller) => this.signal_waits.wait(target, request, caller),
       ReportSteps: (target, request) => ({ count: reportSteps(context, target, request) }),

@@ -28,14 +28,16 @@ import type { RecordReader } from '../../record_reader.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import { renewalOf } from '../../replicated/leases/replays/new_keys.js';
-import type { Moment, StepResult } from '../../replicated/workflows/journal_writer.js';
+import { type Moment, repeated, type StepResult } from '../../replicated/workflows/journal_writer.js';
 import { checkContinue } from '../../replicated/workflows/restarts.js';
+import { checkStart } from '../../replicated/workflows/start_records.js';
 import { checkFailure, checkStep } from '../../replicated/workflows/steps.js';
 import { checkWait } from '../../replicated/workflows/waits.js';
 import { checkWaitingSend } from '../forwarding/waiting_send_methods.js';
 import { needsFollowUpIds, rootOf, withFollowUpIds } from '../identities.js';
 import { computedValue, readEntries, toUnread } from './journal_reader.js';
-import { hashOf, hashOfStep, optionalHash } from './names.js';
+import { hashOf, hashOfStep, optionalHash, undoneHashOf } from './names.js';
+import { checkWrite, startRecordOf } from './write_checks.js';
 
 /** A child carries this many of the keys, and of the queues, of its nearest ancestors. */
 const ANCESTORS_MAX = 64;
@@ -66,21 +68,31 @@ export async function recordStep(
   // The replicas check again. This check keeps refused and repeated steps out of the log.
   const group = partition.group(target.group_id);
   const now = momentOf(context, target);
-  const step = isWait(kind) ? checkWait(group, command, now) : checkStep(partition, group, command, now);
+  if (kind === StepKind.run && context.hasFeature(paxos_group, 'undos')) command.undone_hash = undoneHashOf(name);
+  const { begin } = command;
+  const start = begin && checkStart(partition, group, command, begin);
+  let step: ReturnType<typeof checkWait | typeof checkStep>;
+  if (start !== undefined && name === '') step = repeated(group, start.journal, []);
+  else step = isWait(kind) ? checkWait(group, command, now) : checkStep(partition, group, command, now);
   context.unconfirmed.confirm(target, [lease]);
   let result: StepResult;
-  if ('result' in step) result = step.result;
+  if (start?.verdict === 'new') {
+    context.memory.checkRoomForStep(partition);
+    result = await context.apply(target, 'step', command);
+  } else if ('result' in step) result = step.result && { is_begun: start?.verdict === 'known', ...step.result };
   else {
-    const grows = 'sends' in step ? step.sends.length > 0 || !step.earlier : step.wait && !step.wait.entry;
+    const grows =
+      'sends' in step ? step.sends.length > 0 || !(step.earlier || step.is_undo) : step.wait && !step.wait.entry;
     if (grows) context.memory.checkRoomForStep(partition);
     if (sends.length > 0) Object.assign(command, await withParent(context, reader, target, request, step.delivery.ref));
     result = await context.apply(target, 'step', command);
   }
   if (result === null || pending.length > 0 || kind === StepKind.any_signal)
-    return listing(reader, target, request, result);
+    return listing(reader, target, group, request, result);
   const [entry] = result.entries;
-  const abort_requested = request.catches_abort && result.is_aborted;
-  if (entry === undefined) return { abort_requested };
+  const begun = result.is_begun === true;
+  const abort_requested = begin === undefined ? reportsAbort(group, request, result) : !begun;
+  if (entry === undefined) return { abort_requested, begun };
   // A worker cannot tell a new part from one that an earlier run has stored.
   const is_spawn = kind === StepKind.spawn || kind === StepKind.invoke;
   const has_attempt = is_spawn && context.hasFeature(paxos_group, 'workflow_control');
@@ -89,9 +101,9 @@ export async function recordStep(
   if (kind === StepKind.invoke) return { value: '1', abort_requested, attempt };
   const { rank } = entry;
   const known = computedValue(entry) ?? (result.is_new && kind !== StepKind.signal ? value : undefined);
-  if (known !== undefined) return { value: known, rank, abort_requested, attempt };
+  if (known !== undefined) return { value: known, rank, abort_requested, attempt, begun };
   const [read] = await readEntries(reader, target.queue_id, [[toUnread(entry, rank)]]);
-  return { value: read?.[0]?.value, rank, abort_requested };
+  return { value: read?.[0]?.value, rank, abort_requested, begun };
 }
 
 /** Handles a FailStep request, with at most one command. */
@@ -101,21 +113,27 @@ export async function failStep(
   target: QueueTarget,
   request: FailStepRequest,
 ): Promise<Init<StepResponse>> {
-  const { id, lease, kind, name, after, attempt, delay_ms, is_abort, generation, catches_abort } = request;
+  const { id, lease, kind, name, after, attempt, delay_ms, is_abort, generation, catches_abort, version } = request;
   checkWrite(request);
   checkInteger('kind', kind, 0, StepKind.invoke);
-  checkInteger('after', after, 0, AfterFailure.end);
+  checkInteger('after', after, 0, AfterFailure.refused);
   checkInteger('attempt', attempt, Number(after === AfterFailure.retry));
   checkInteger('delay_ms', delay_ms, 0, DELAY_MS_MAX);
   // The nack that follows has the error.
-  const value = after === AfterFailure.end ? '' : request.value;
-  checkArgument(after === AfterFailure.end || (name !== '' && value !== ''), 'a failure needs a name and an error');
+  const has_error = after === AfterFailure.continue || after === AfterFailure.retry;
+  const value = has_error ? request.value : '';
+  checkArgument(!has_error || (name !== '' && value !== ''), 'a failure needs a name and an error');
+  checkArgument(after !== AfterFailure.refused || name !== '', 'a refusal needs the name of its step', 'name');
   if (name !== '') checkEntry(name, value, SIGNAL_VALUE_BYTES_MAX);
   const partition = context.partition(target);
+  const has_undos = context.hasFeature(context.paxosGroupOf(target), 'undos');
   const command = {
     id,
     lease,
     kind,
+    version,
+    undone_hash: has_undos ? undoneHashOf(name) : 0,
+    is_exhausted: has_undos && request.is_exhausted,
     after,
     attempt,
     delay_ms,
@@ -128,12 +146,14 @@ export async function failStep(
     outer_hash: optionalHash('outer', request.outer),
     start_rank: startRankOf(context, target, request.start_rank),
   };
-  const step = checkFailure(partition.group(target.group_id), command, momentOf(context, target));
+  const group = partition.group(target.group_id);
+  const step = checkFailure(group, command, momentOf(context, target));
   context.unconfirmed.confirm(target, [lease]);
-  if ('result' in step) return listing(reader, target, request, step.result);
-  // An abort must be able to end its workflow however little memory there is.
-  if (step.earlier === undefined && !is_abort) context.memory.checkRoomForStep(partition);
-  return listing(reader, target, request, await context.apply(target, 'fail_step', command));
+  if ('result' in step) return listing(reader, target, group, request, step.result);
+  // An abort must be able to end its workflow however little memory there is, and a dead child to tell its parent why.
+  const is_urgent = is_abort || step.is_undo || command.is_exhausted;
+  if (step.earlier === undefined && !is_urgent) context.memory.checkRoomForStep(partition);
+  return listing(reader, target, group, request, await context.apply(target, 'fail_step', command));
 }
 
 /** Handles a ContinueAsNew request, with at most one command. */
@@ -143,7 +163,7 @@ export async function continueAsNew(
   target: QueueTarget,
   request: ContinueRequest,
 ): Promise<Init<StepResponse>> {
-  const { id, lease, value, sends, generation, catches_abort } = request;
+  const { id, lease, value, sends, generation, catches_abort, version } = request;
   checkWrite(request);
   checkEntry('carried', value);
   checkInteger('the number of messages', sends.length, 0, ACK_SENDS_MAX);
@@ -153,15 +173,27 @@ export async function continueAsNew(
     1,
     sends.reduce((sum, each) => sum + checkWaitingSend(each, wall_ms), 0),
   );
-  const command = { id, lease, sends, generation, catches_abort, record: encode('JournalEntry', { value }) };
+  const command = { id, lease, sends, generation, catches_abort, version, record: encode('JournalEntry', { value }) };
   const checked = checkContinue(partition, partition.group(target.group_id), command);
   context.unconfirmed.confirm(target, [lease]);
-  if ('result' in checked) return { suspended: true };
+  if ('result' in checked) return continued(checked.result);
   if (sends.length > 0 || checked.journal === undefined) context.memory.checkRoomForStep(partition);
   if (needsFollowUpIds(partition, sends))
     command.sends = (await withFollowUpIds(reader, partition, target.group_id, 'continue', [{ id, sends }])).flat();
-  await context.apply(target, 'continue_as_new', command);
-  return { suspended: true };
+  return continued(await context.apply(target, 'continue_as_new', command));
+}
+
+function continued(result: StepResult): Init<StepResponse> {
+  return result === null ? { suspended: true } : { abort_requested: true };
+}
+
+/** Whether a reply tells its worker of an abort. The others learn of it from the lease. */
+function reportsAbort(
+  group: LeaseGroup,
+  { id, catches_abort }: Pick<StepRequest, 'id' | 'catches_abort'>,
+  { is_aborted }: NonNullable<StepResult>,
+): boolean {
+  return is_aborted && (catches_abort || group.workflows?.undos.has(group.workflows.journals.get(group, id)) === true);
 }
 
 /** A step works without its start, so a lower feature level drops the field instead of refusing the request. */
@@ -169,20 +201,20 @@ function startRankOf(context: QueueContext, target: QueueTarget, start_rank: num
   return start_rank > 0 && context.hasFeature(context.paxosGroupOf(target), 'step_starts') ? start_rank : 0;
 }
 
-function checkWrite({ id, lease, generation }: Pick<StepRequest, 'id' | 'lease' | 'generation'>): void {
-  for (const number of [id, lease]) checkInteger('the id and the lease number', number, 1);
-  checkInteger('generation', generation, 0);
-}
-
 /** Checks the fields of a request, and converts them. Throws QueueError. */
 function commandOf(request: StepRequest): StepCommand {
   const { id, lease, kind, name, value, timeout_ms, until_ms, first_index, done, sends, awaited, pending } = request;
-  const has_wait = name !== '' || pending.length === 0;
+  const { begin } = request;
+  const has_wait = name !== '' || (pending.length === 0 && begin === undefined);
   checkWrite(request);
   checkInteger('kind', kind, 0, StepKind.invoke);
   checkInteger('until_ms', until_ms, 0, kind === StepKind.sleep ? undefined : 0);
   checkInteger('timeout_ms', timeout_ms, kind === StepKind.sleep && has_wait && until_ms === 0 ? 0 : -1, DELAY_MS_MAX);
   if (has_wait) checkEntry(name, value);
+  if (begin !== undefined) {
+    checkArgument(kind === StepKind.run, 'only the record of a run can begin a step', 'begin');
+    checkArgument(name !== '' || value === '', 'a value needs a name', 'name');
+  }
   checkArgument(value === '' || kind === StepKind.run, 'a wait or a spawn has no value');
   if (kind === StepKind.invoke) checkArgument(sends.length === 1 && first_index === 0, 'an invoke has one message');
   else checkArgument(sends.length === 0 || kind === StepKind.spawn, 'a step with messages must be a spawn');
@@ -216,6 +248,9 @@ function commandOf(request: StepRequest): StepCommand {
     record: encode('JournalEntry', { name, value }),
     generation: request.generation,
     catches_abort: request.catches_abort,
+    version: request.version,
+    begin: begin && startRecordOf(begin),
+    undone_hash: 0,
     awaited_hashes: awaited.map(hashOf),
     open_record: is_any ? encode('JournalEntry', { name, value: JSON.stringify(awaited) }) : NO_RECORD,
     pending: pending.map((each) => ({ name_hash: hashOf(each.name), attempt: each.attempt })),
@@ -226,12 +261,14 @@ function commandOf(request: StepRequest): StepCommand {
 async function listing(
   reader: RecordReader,
   { queue_id }: QueueTarget,
-  { catches_abort }: Pick<StepRequest, 'catches_abort'>,
+  group: LeaseGroup,
+  request: Pick<StepRequest, 'id' | 'catches_abort'>,
   result: StepResult,
 ): Promise<Init<StepResponse>> {
   if (result === null) return { suspended: true };
+  const abort_requested = reportsAbort(group, request, result);
   const [steps] = await readEntries(reader, queue_id, [result.entries.map((each) => toUnread(each, each.rank))]);
-  return { steps, due: result.due, abort_requested: catches_abort && result.is_aborted };
+  return { steps, due: result.due, abort_requested };
 }
 
 /** Checks the children of a spawn, and names their parent in their records. */
@@ -239,11 +276,12 @@ async function withParent(
   context: QueueContext,
   reader: RecordReader,
   target: QueueTarget,
-  { name, kind, first_index, sends, child_group_id, shares_details, waits_if_dead, body_digests }: StepRequest,
+  request: StepRequest,
   ref: MessageRef,
 ): Promise<Pick<StepCommand, 'sends' | 'is_recursive'>> {
   const partition = context.partition(target);
   const { queue, index } = partition;
+  const { name, kind, first_index, sends, child_group_id, shares_details, waits_if_dead, body_digests } = request;
   const group = partition.group(target.group_id).entry;
   const { wall_ms } = context.now(context.paxosGroupOf(target));
   checkBatch(
@@ -266,11 +304,12 @@ async function withParent(
     blocked_keys,
     ancestor_queues,
     waits_if_dead,
+    fails_if_refused: request.fails_if_refused,
   };
   const has_stable_ids = context.hasFeature(context.paxosGroupOf(target), 'workflow_control');
   const lease_group = partition.group(target.group_id);
   const root = rootOf(partition, ref.id, own, renewalOf(lease_group, ref.id));
-  const step = { root, group: group.name, name, version: versionOf(lease_group, ref.id, name) };
+  const step = { root, group: group.name, name, version: revisionOf(lease_group, ref.id, name) };
   const children = sends.map((send, at) => {
     const child = decode('QueueMessage', send.record);
     // A duplicate would never be stored, and its parent would count it as lost.
@@ -293,7 +332,7 @@ async function withParent(
 }
 
 /** How often a workflow has continued as new, and how often redrives have repeated a step since. */
-function versionOf(group: LeaseGroup, id: number, name: string): [continuations: number, repeats: number] {
+function revisionOf(group: LeaseGroup, id: number, name: string): [continuations: number, repeats: number] {
   const journals = group.workflows?.journals;
   const journal = journals?.get(group, id);
   const name_hash = hashOfStep(name);

@@ -31,7 +31,9 @@ import type { StepResult } from '../workflows/journal_writer.js';
 import { applyContinue } from '../workflows/restarts.js';
 import { applySignal } from '../workflows/signals.js';
 import { countChildren } from '../workflows/spawns.js';
+import { applyStepAndStart } from '../workflows/start_records.js';
 import { applyFailure, applyStep } from '../workflows/steps.js';
+import { applyUndo, type UndoResult } from '../workflows/undo_command.js';
 import { applyWait } from '../workflows/waits.js';
 import { appendMessages, type StoredSend } from './append.js';
 import { type CommandContext, HALF_SPEED, PARTITION_FORMAT, type StampedCommand, slowestWallMs } from './command.js';
@@ -70,7 +72,8 @@ export interface PartitionResults {
   readonly purge_matching: Purged;
   readonly step: StepResult;
   readonly fail_step: StepResult;
-  readonly continue_as_new: null;
+  readonly continue_as_new: StepResult;
+  readonly undo: UndoResult;
   readonly release_journals: null;
   /** False if the step was refused. */
   readonly share: boolean;
@@ -238,6 +241,9 @@ function applyToPartition(
   if (command.returns !== undefined) return applyReturn(partition, command.returns, now);
   if (command.abort !== undefined) return applyAbort(partition, command.group_id, command.abort, now);
   const { step, signal, children_ended, notices_sent, abort_children, release_journals } = command;
+  if (command.undo !== undefined) return applyUndo(partition, partition.laneGroup(command.group_id), command.undo, now);
+  if (step?.begin !== undefined)
+    return applyStepAndStart(partition, partition.laneGroup(command.group_id), step, step.begin, now);
   if (step !== undefined)
     return (isWait(step.kind) ? applyWait : applyStep)(partition, partition.laneGroup(command.group_id), step, now);
   if (command.fail_step !== undefined)

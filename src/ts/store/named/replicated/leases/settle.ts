@@ -12,7 +12,7 @@ import type { Retries } from './control/job_control.js';
 import { type Delivery, DeliveryState } from './delivery.js';
 import { mix } from './digests.js';
 import type { LeaseGroup } from './lease_group.js';
-import { ABORTED, EXPIRED, NACK_OF_ABORTED } from './lease_numbers.js';
+import { ABORTED, EXPIRED, LOST, NACK_OF_ABORTED } from './lease_numbers.js';
 import { type Details, NO_DETAILS } from './outcomes.js';
 
 /** The longest wait before a retry is this multiple of the shortest. */
@@ -48,6 +48,11 @@ export function settleLeases(
     if (is_unstarted && delivery !== undefined && refundExpiry(group, delivery, lease)) return true;
     if (delivery?.lease !== lease || lease === 0) return group.leases.endingOf(lease) === action;
     if (action === SettleAction.ACK) {
+      if (group.workflows?.undos.mustUndo(group.workflows.journals.get(group, id))) {
+        if (delivery.state === DeliveryState.IN_FLIGHT)
+          interrupt(group, delivery, LOST, () => group.unsettled.wake(delivery, now.wall_ms));
+        return false;
+      }
       if (!isAcknowledgeable(delivery) || admitAck?.(index, delivery) === false) return false;
       // A late ack shows that a withdrawn attempt has run after all. Only level 3 keeps the number.
       const was_withdrawn = delivery.state === DeliveryState.WAITING && delivery.expiries === 0;
@@ -80,7 +85,7 @@ export function settleLeases(
       if (settlement.keeps_first_attempt && delivery.attempts === 1)
         group.unsettled.setState(delivery, DeliveryState.WAITING);
       else withdraw(group, delivery);
-      if (duration_ms > 0 && now.budget !== null) {
+      if (duration_ms > 0 && now.budget !== null && !group.workflows?.undos.takeExtraRun(group, id)) {
         group.unsettled.setState(delivery, DeliveryState.BACKOFF, now.clock_ms + duration_ms);
         delivery.is_postponed = true;
         if (hold !== '') group.startHold(hold, delivery, now.clock_ms + Math.min(duration_ms, HOLD_MS_MAX));
@@ -93,8 +98,11 @@ export function settleLeases(
     if (aborted?.[0] === id) return true;
     delivery.expiries = 0;
     group.failed(delivery, now.wall_ms, { location: reason, note: settlement.notes[index] ?? ResultNote.NONE });
-    if (dead || isExhausted(group, delivery)) group.deadLetter(delivery, now.wall_ms, reason);
-    else {
+    if (group.workflows?.undos.takeExtraRun(group, id)) deliverForUndos(group, delivery);
+    else if (dead || isExhausted(group, delivery)) {
+      if (dead) group.workflows?.child_lifecycle.rejected(group, id, lease);
+      group.deadLetter(delivery, now.wall_ms, reason);
+    } else {
       const wait_ms = duration_ms < 0 ? backoffMs(group.retriesOf(id), delivery.attempts, mix(seed ^ id)) : duration_ms;
       if (wait_ms === 0) group.unsettled.setState(delivery, DeliveryState.WAITING);
       else group.unsettled.setState(delivery, DeliveryState.BACKOFF, now.clock_ms + wait_ms);
@@ -140,7 +148,8 @@ export function endDueTimers(group: LeaseGroup, now: CommandContext): void {
     }
     leased.expiries += 1;
     group.failed(leased, now.wall_ms, NO_DETAILS);
-    if (isExhausted(group, leased)) group.deadLetter(leased, now.wall_ms, null);
+    if (isExhausted(group, leased) && group.workflows?.undos.takeExtraRun(group, id)) deliverForUndos(group, leased);
+    else if (isExhausted(group, leased)) group.deadLetter(leased, now.wall_ms, null);
     else {
       unsettled.setState(leased, DeliveryState.WAITING);
       if (hasFeature(now.level, 'refunded_expiries')) leased.is_expiry_counted = true;
@@ -204,6 +213,13 @@ function refundExpiry(group: LeaseGroup, delivery: Delivery, lease: number): boo
   delivery.attempts -= 1;
   if (delivery.expiries > Number(delivery.is_expiry_counted)) delivery.expiries -= 1;
   return true;
+}
+
+/** Makes an aborted workflow ready with all of its attempts. As a dead letter, it would never begin its undos. */
+function deliverForUndos({ unsettled }: LeaseGroup, delivery: Delivery): void {
+  delivery.attempts = 0;
+  delivery.expiries = 0;
+  unsettled.setState(delivery, DeliveryState.WAITING);
 }
 
 function isExhausted(group: LeaseGroup, { id, attempts }: Delivery): boolean {

@@ -31,7 +31,11 @@
  * |                   | It is redriven.                                            | unfinished        | `redriven` |
  * | any               | Its lease group is deleted, and its outcome is `lost`.     | ended             | `ended`    |
  *
- * A child has `waits_if_dead` if its parent waits for a redrive, instead of taking a dead letter for the outcome.
+ * A parent that is about to undo steps replaces its children too. If such a child is acknowledged, it ends like one that
+ * is not replaced.
+ *
+ * A child has `waits_if_dead` if its parent waits for a redrive, instead of taking a dead letter for the outcome. With
+ * `fails_if_refused`, that does not apply to a refusal.
  * The parent counts the first `ended` or `failed` notice as the child's outcome. After `failed` it still remembers the
  * child, so that an abort can reach it. `dead` and `redriven` change only the parent's status.
  *
@@ -44,13 +48,14 @@ import type { AbortChildrenCommand, DropChildrenCommand } from '../../../../prot
 import { ResultNote } from '../../../../protocol/queues/methods.js';
 import { type ChildEnding, ChildState } from '../../../../protocol/queues/workflows.js';
 import type { CommandContext } from '../leases/command.js';
-import { redriveAborted } from '../leases/control/abort.js';
+import { redriveAborted, redriveForFinalStep, staysInGroup } from '../leases/control/abort.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
 import type { RecordLocation } from '../leases/message_ref.js';
 import { type Details, NO_DETAILS } from '../leases/outcomes.js';
 import type { Partition } from '../leases/partition.js';
+import { hasOpenUndos } from '../leases/undos/undo_marks.js';
 import { isUnfinished } from '../leases/unfinished.js';
-import { type Child, ChildAbort, type Children, type StoppedChild } from './children.js';
+import { type Child, ChildAbort, ChildFlag, type Children, type StoppedChild } from './children.js';
 import type { Workflows } from './state.js';
 
 /**
@@ -79,15 +84,42 @@ export class ChildLifecycle {
     const children = this.#children;
     const child = children.get(id);
     if (child?.group_id !== group.entry.group_id) return;
+    const { undos, journals } = this.#workflows;
+    // The lease may have expired between the last undo and the nack.
+    if (ending === 'dead_lettered' && undos.of(journals.get(group, id))?.is_done) child.flags |= ChildFlag.is_refused;
+    const keeps_ack = ending === 'acknowledged' && (child.flags & ChildFlag.keeps_ack) !== 0;
     // Only a replay of the message has been discarded. The dead letter may still be redriven.
     if ((ending === 'purged' || ending === 'expired') && this.#phaseOf(id) === 'dead') return;
     const details = detailsOf(group, id, ending, result);
     if (ending === 'dead_lettered' && hasFeature(this.#partition.level, 'dead_children')) {
       this.#becomeDead(child, details);
-    } else if (child.abort === ChildAbort.replaced) {
+    } else if (child.abort === ChildAbort.replaced && !keeps_ack) {
       // A child that is already awaiting its children has a row of `stopped`, whose `as_parent` overrides the 0.
       this.#endReplaced(group, { as_parent: 0, ...child, forwarded_ms: 0 }, ending);
     } else children.end(child, ending, details);
+  }
+
+  /** Tells the parent once that a child or one of its descendants has begun a step with an undo. */
+  reportUndo(group: LeaseGroup, id: number): void {
+    const children = this.#children;
+    const child = children.get(id);
+    if (child?.group_id !== group.entry.group_id || child.flags & ChildFlag.had_undo) return;
+    const flags = child.flags | ChildFlag.had_undo;
+    const stopped = children.stopped.get(id);
+    if (stopped === undefined) children.resume({ ...child, flags });
+    else children.stop({ ...stopped, flags });
+    // These two states repeat what the parent knows.
+    children.report({ ...child, flags }, children.isDead(id) ? ChildState.dead : ChildState.redriven);
+  }
+
+  /** Notes that a worker is about to make a dead letter under a lease. That is a refusal, unless it has said otherwise. */
+  rejected(group: LeaseGroup, id: number, lease: number): void {
+    const child = this.#children.unfinished.get(id);
+    if (child?.group_id !== group.entry.group_id || !hasFeature(this.#partition.level, 'undos')) return;
+    const { journals } = this.#workflows;
+    const journal = journals.get(group, id);
+    if (journal !== undefined && journals.sections.exhausted.get(journal)?.lease === lease) return;
+    this.#children.unfinished.put({ ...child, flags: child.flags | ChildFlag.is_refused });
   }
 
   /** Notes that a dead letter is about to join the backlog. */
@@ -171,12 +203,13 @@ export class ChildLifecycle {
     const group = child && this.#partition.groups.get(child.group_id);
     if (child === undefined || group === undefined) return false;
     if (is_replaced && child.abort < ChildAbort.replaced) return true;
-    if (isUnfinished(this.#partition, group, id)) return !group.isAbortRequested(id);
+    if (isUnfinished(this.#partition, group, id))
+      return !group.isAbortRequested(id) && !this.#workflows.undos.isTooLate(group, id);
     return this.#phaseOf(id) === 'dead' && child.abort === ChildAbort.none;
   }
 
   /** Aborts children because their parent was aborted or has replaced them, and returns the number that it has changed. */
-  abort({ ids, reason, are_replaced }: AbortChildrenCommand, now: CommandContext): number {
+  abort({ ids, reason, are_replaced, keeps_acks }: AbortChildrenCommand, now: CommandContext): number {
     const children = this.#children;
     const location = now.locate(reason);
     let count = 0;
@@ -186,8 +219,9 @@ export class ChildLifecycle {
       const abort = Math.max(child.abort, are_replaced ? ChildAbort.replaced : ChildAbort.parent_aborted);
       const stopped = children.stopped.get(id);
       // The child keeps its phase. An unfinished one records only a replacement, because its message has the abort.
-      if (stopped !== undefined) children.stop({ ...stopped, abort });
-      else if (are_replaced) children.resume({ ...child, abort });
+      const flags = child.flags | (keeps_acks ? ChildFlag.keeps_ack : 0);
+      if (stopped !== undefined) children.stop({ ...stopped, abort, flags });
+      else if (are_replaced) children.resume({ ...child, abort, flags });
       this.#abortMessage(child, location, are_replaced, now);
       if (are_replaced) this.review(id);
       count += 1;
@@ -206,7 +240,8 @@ export class ChildLifecycle {
 
   /**
    * Passes an abort on to a child's message. A dead letter is only marked, so that the abort applies after a redrive. A
-   * replaced one is also redriven at once for its clean-up, unless the queue has a dead-letter queue.
+   * replaced one is also redriven at once for its clean-up, unless the queue has a dead-letter queue. One with open undos
+   * always is.
    */
   #abortMessage({ key: id, group_id }: Child, reason: RecordLocation, is_replaced: boolean, now: CommandContext): void {
     const partition = this.#partition;
@@ -215,10 +250,16 @@ export class ChildLifecycle {
     if (isUnfinished(partition, group, id)) {
       if (!group.isAbortRequested(id)) control.abort(id, group, reason);
     } else if (this.#phaseOf(id) === 'dead') {
+      if (this.#workflows.undos.isTooLate(group, id)) {
+        redriveForFinalStep(partition, group, id, now);
+        return;
+      }
       const is_here = hasDeadLetter(group, id);
+      const has_open_undos = hasOpenUndos(group, id);
       // Nothing would remove the mark of a message that has left the partition. `abortAgain` covers its return.
       if (is_here || partition.copiesOf(id).length > 0) control.of(group).markDead(id, reason);
-      if (is_here && is_replaced && partition.settings.dead_letter_queue === '') redriveAborted(group, id, now);
+      if (is_here && (has_open_undos || (is_replaced && staysInGroup(partition, group, id))))
+        redriveAborted(group, id, now);
     }
   }
 
@@ -234,7 +275,8 @@ export class ChildLifecycle {
   /** Enters `dead`. The dead letter is the child's outcome, unless the parent has asked to wait for a redrive. */
   #becomeDead(child: Child, error: Details): void {
     const dead = { ...child, forwarded_ms: 0, as_parent: 0 };
-    if (child.waits_if_dead === 1) {
+    const refusal = ChildFlag.fails_if_refused | ChildFlag.is_refused;
+    if (child.waits_if_dead === 1 && (child.flags & refusal) !== refusal) {
       this.#children.stop(dead);
       this.#children.report(dead, ChildState.dead);
     } else this.#reportFailure(dead, error);

@@ -20,7 +20,8 @@ const CHILD = {
   sender: 'time_ms',
   number: 'key_hash',
   group_id: 'attempts',
-  shares_details: 'offset',
+  /** A sum of `ChildFlag`s. */
+  flags: 'offset',
   /** 1 if the child has no outcome while it is a dead letter. */
   waits_if_dead: 'length',
   /** One of `ChildAbort`. */
@@ -35,7 +36,29 @@ const STOPPED_CHILD = {
   as_parent: 'id',
 } as const;
 
-/** The record, if there is one, is the child's result or reason. `outcome` is an index of `CHILD_OUTCOMES`. */
+/** The bits of a child's `flags`. All but the first need feature level 8. */
+export const ChildFlag = {
+  /** The parent gets the child's result and reason. */
+  shares_details: 1,
+  /** A refusal is the child's outcome, although it has `waits_if_dead`. */
+  fails_if_refused: 2,
+  /** The child is replaced only until its parent has undone some steps, so an ack counts as usual. */
+  keeps_ack: 4,
+  /** The child is a dead letter because its handler has refused it. */
+  is_refused: 8,
+  /** The child or one of its descendants has begun a step with an undo. */
+  had_undo: 16,
+} as const;
+
+/** The flags that a notice passes on. */
+const REPORTED_FLAGS = ChildFlag.is_refused | ChildFlag.had_undo;
+/** The bits of a notice's `outcome` that lie below those flags. */
+export const OUTCOME_BITS = 7;
+
+/**
+ * The record, if there is one, is the child's result or reason. `outcome` is an index of `CHILD_OUTCOMES`, plus the
+ * child's `REPORTED_FLAGS`.
+ */
 const NOTICE = {
   id: 'id',
   number: 'key_hash',
@@ -109,7 +132,7 @@ export class Children {
   /** Whether the result of a message in a group will go to a parent. */
   reportsResult(id: number, group_id: number): boolean {
     const child = this.get(id);
-    return child?.group_id === group_id && child.shares_details === 1;
+    return child?.group_id === group_id && (child.flags & ChildFlag.shares_details) !== 0;
   }
 
   /** Registers a stored message as a child. If a restore has repeated its send, the first copy remains the child. */
@@ -118,10 +141,10 @@ export class Children {
     if (ids.get(number) !== 0) return;
     ids.set(number, id);
     const sender = numberOfPartition(parent);
-    const shares_details = Number(parent.shares_details);
+    const flags = Number(parent.shares_details) + (parent.fails_if_refused ? ChildFlag.fails_if_refused : 0);
     const group_id = parent.child_group_id;
     const waits_if_dead = Number(parent.waits_if_dead);
-    this.unfinished.put({ key: id, sender, number, group_id, shares_details, waits_if_dead, abort: ChildAbort.none });
+    this.unfinished.put({ key: id, sender, number, group_id, flags, waits_if_dead, abort: ChildAbort.none });
   }
 
   /** Stores a child as stopped. */
@@ -134,7 +157,7 @@ export class Children {
   /** Stores a child as unfinished. */
   resume(child: Child): void {
     this.#remove(child.key);
-    this.unfinished.put(child);
+    this.unfinished.put({ ...child, flags: child.flags & ~ChildFlag.is_refused });
   }
 
   /** Replaces a child with the notice of its outcome. */
@@ -145,11 +168,11 @@ export class Children {
 
   /** Adds a notice with a `ChildState`, unless the parent has been told of the child's end. */
   report(child: Child, state: number, ending: ChildEnding = 'dead_lettered', details = NO_DETAILS): void {
-    const { key: id, sender, number, shares_details, abort } = child;
+    const { key: id, sender, number, flags, abort } = child;
     if (abort === ChildAbort.forced) return;
-    const { note, location } = shares_details === 1 ? details : NO_DETAILS;
+    const { note, location } = flags & ChildFlag.shares_details ? details : NO_DETAILS;
     const { instance, offset, length, checksum } = location ?? NO_RECORD;
-    const outcome = CHILD_OUTCOMES.indexOf(ending);
+    const outcome = CHILD_OUTCOMES.indexOf(ending) + (flags & REPORTED_FLAGS);
     this.#last_notice += 1;
     this.#sender(sender).notices.put({
       key: this.#last_notice,

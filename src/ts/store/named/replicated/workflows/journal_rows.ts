@@ -8,7 +8,7 @@ import {
   JOURNAL_ENTRIES_MAX,
   SIGNAL_IDS_KEPT,
 } from '../../../../protocol/queues/limits.js';
-import { StepKind } from '../../../../protocol/queues/workflows.js';
+import { DECLARED_STEPS_MAX, StepKind } from '../../../../protocol/queues/workflows.js';
 import type { MessageRef, RecordLocation } from '../leases/message_ref.js';
 import type { MessageTable } from '../leases/message_table.js';
 import { LOCATION, type Row, RowTable } from '../leases/row_table.js';
@@ -117,8 +117,41 @@ const ABORT = {
   ...LOCATION,
 } as const;
 
-/** Exists from a redrive until its changes to the journal have been made. 0 means that it has named no step. */
-const RESTART = { from_step_hash: 'key_hash' } as const;
+/** Exists from a redrive until its changes to the journal have been made. */
+const RESTART = {
+  /** 0 if it has named no step. */
+  from_step_hash: 'key_hash',
+  /** 1 if it has renewed the keys of a workflow with undos. */
+  is_renewed: 'attempts',
+} as const;
+
+/** The stored form of an `UndoState` (undos.ts). The record is the reason of the refusal. */
+const UNDO = {
+  flags: 'attempts',
+  from_step_hash: 'key_hash',
+  pending: 'id',
+  undone: 'lane',
+  finals: 'time_ms',
+  ...LOCATION,
+} as const;
+
+/** The start record of a step that has an undo or is final. The record has the step's name and the key of its action. */
+const START = {
+  name_hash: 'key_hash',
+  /** The name of its undo, or 0 for a final step. */
+  undo_hash: 'id',
+  /** One of `StartState`. */
+  state: 'attempts',
+  /** For a final step that was refused: the lease at that time. */
+  lease: 'time_ms',
+  ...LOCATION,
+} as const;
+
+/** The version under which the workflow began (versions.ts). */
+const VERSION = { version: 'id' } as const;
+
+/** Exists for a child whose worker has said under this lease that its dead letter will be no refusal. */
+const EXHAUSTED = { lease: 'id' } as const;
 
 /** Exists in a queue with `stable_keys` once a replay cannot repeat the whole workflow (replays.ts). */
 const REPLAY = {
@@ -162,6 +195,10 @@ const SPAWN = {
 export type ChildRow = Row<typeof CHILD>;
 /** A row of the section `repeats`. */
 export type RepeatRow = Row<typeof REPEAT>;
+/** The row of the section `restart`. */
+export type RestartRow = Row<typeof RESTART>;
+/** A row of the section `starts`. */
+export type StartRow = Row<typeof START>;
 /** A row of the section `spawns`. */
 export type SpawnRow = Row<typeof SPAWN>;
 
@@ -180,11 +217,16 @@ export function sectionsOf(rows: MessageTable) {
     removed_children: new Section(rows, REMOVED_CHILDREN, AFTER_CHILDREN + 5),
     repeat_range: new Section(rows, REPEAT_RANGE, AFTER_CHILDREN + 6),
     replay: new Section(rows, REPLAY, AFTER_CHILDREN + 7),
+    undo: new Section(rows, UNDO, AFTER_CHILDREN + 8),
+    version: new Section(rows, VERSION, AFTER_CHILDREN + 9),
+    exhausted: new Section(rows, EXHAUSTED, AFTER_CHILDREN + 10),
     /** This section fills a range of its own, which a replay passes on to the next journal. */
     repeats: new Section(rows, REPEAT, 0, JOURNAL_POSITIONS),
     awaited: new Section(rows, AWAITED, AFTER_CHILDREN + 100, AWAITED_SIGNALS_MAX),
     signal_ids: new Section(rows, SIGNAL_ID, AFTER_CHILDREN + 1_000, SIGNAL_IDS_KEPT),
     spawns: new Section(rows, SPAWN, AFTER_CHILDREN + 2_000, JOURNAL_ENTRIES_MAX),
+    /** In the order in which the steps began. */
+    starts: new Section(rows, START, AFTER_CHILDREN + 12_000, DECLARED_STEPS_MAX),
   };
 }
 

@@ -13,9 +13,11 @@ import { locationOf } from '../leases/row_table.js';
 import { ENTRY_PLACES, type Entry, inFinishedOrder } from './journal_rows.js';
 import { type Journal, Phase, type SourcedEntry } from './journals.js';
 import type { Workflows } from './state.js';
+import { setFirstVersion } from './versions.js';
 
 /** The fields that each of these commands has. */
-export type WriteCommand = Pick<StepCommand, 'id' | 'lease' | 'generation' | 'catches_abort'>;
+export type WriteCommand = Pick<StepCommand, 'id' | 'lease' | 'generation'> &
+  Partial<Pick<StepCommand, 'catches_abort' | 'version'>>;
 
 /** The time and the feature level at which a command is checked. */
 export type Moment = Pick<CommandContext, 'wall_ms' | 'level'>;
@@ -30,6 +32,8 @@ export type StepResult = {
   readonly is_new: boolean;
   /** Whether the message has an abort that has yet to fail a call of the handler. */
   readonly is_aborted: boolean;
+  /** For a command with a start record: whether the action may start. */
+  readonly is_begun?: boolean;
 } | null;
 
 /** A command that changes nothing, with its answer. */
@@ -115,6 +119,9 @@ export function repeated(group: LeaseGroup, journal: Journal | undefined, entrie
   };
 }
 
+/** The answer to a command that must not apply, because its workflow has to undo its steps. */
+export const MUST_UNDO: Answered = { result: { entries: [], due: [], is_new: false, is_aborted: true } };
+
 /** Makes the changes of one command to a journal. The command must call `save`. */
 export class JournalWriter {
   readonly workflows: Workflows;
@@ -134,6 +141,7 @@ export class JournalWriter {
     if (this.#has_ranks && journal?.finished === 0)
       journal.finished = inFinishedOrder(journals.entries.entriesOf(journal)).length;
     if (command.catches_abort) aborts.startCatching(group, this.journal);
+    if (command.version) setFirstVersion(journals, this.journal, command.version);
   }
 
   /** Adds an entry, or replaces the open entry `earlier`. */

@@ -229,7 +229,13 @@ export class Journals {
   replyBytes(group: LeaseGroup, id: number): number {
     const journal = this.get(group, id);
     if (journal === undefined) return 0;
-    return journal.bytes + journal.entries * ENTRY_OVERHEAD_BYTES + this.repeatsOf(journal).length * REPEAT_BYTES;
+    const start_bytes = this.sections.starts.list(journal).reduce((sum, { length }) => sum + length, 0);
+    return (
+      journal.bytes +
+      start_bytes +
+      journal.entries * ENTRY_OVERHEAD_BYTES +
+      this.repeatsOf(journal).length * REPEAT_BYTES
+    );
   }
 
   /** Writes `last number u64 | ended_bytes u64 | groups u32 | groups x (id u32, table)`, the rows and the dropped set. */

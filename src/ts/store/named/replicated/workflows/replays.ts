@@ -3,7 +3,7 @@
  * step on another path would have another key, and so a second effect.
  */
 import { JOURNAL_ENTRIES_MAX } from '../../../../protocol/queues/limits.js';
-import { StepKind } from '../../../../protocol/queues/workflows.js';
+import { DECLARED_STEPS_MAX, StepKind } from '../../../../protocol/queues/workflows.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
 import { locationOf, NO_RECORD } from '../leases/row_table.js';
 import type { StepBudget } from '../leases/step_budget.js';
@@ -25,9 +25,10 @@ export function rewindJournal(group: LeaseGroup, id: number, steps: StepBudget):
   const { generation, replay, restart, signal_counts, signal_ids } = journals.sections;
   steps.take(ROW_COST * journal.entries);
   const notes = replay.get(journal);
-  if (notes?.earlier_keys === EarlierKeys.in_present_run) {
-    // The recorded steps would run again under other keys, so the workflow continues as after a redrive.
-    restart.put({ key: restart.keyOf(journal), from_step_hash: 0 });
+  if (notes?.earlier_keys === EarlierKeys.in_present_run || workflows.undos.keepsJournal(journal)) {
+    // The recorded steps, or those of its children, would run again under other keys. The workflow therefore continues
+    // as after a redrive.
+    restart.put({ key: restart.keyOf(journal), from_step_hash: 0, is_renewed: 0 });
     journals.save(group, { ...journal, phase: Phase.queued });
     return;
   }
@@ -66,6 +67,14 @@ export function noteEarlierKeys(group: LeaseGroup, id: number): void {
   const journals = group.workflows?.journals;
   const journal = journals?.get(group, id);
   if (journals === undefined || journal === undefined) return;
+  const { restart } = journals.sections;
+  // The next lease finds the unfinished steps, whose first keys may have had effects.
+  if (group.workflows?.undos.has(journal))
+    restart.put({
+      key: restart.keyOf(journal),
+      from_step_hash: restart.get(journal)?.from_step_hash ?? 0,
+      is_renewed: 1,
+    });
   const start = journals.sections.generation.get(journal);
   if (journal.finished > 0 || journal.parent !== 0) setEarlierKeys(journals, journal, EarlierKeys.in_present_run);
   else if (start !== undefined && locationOf(start) !== null)
@@ -93,7 +102,7 @@ function signalsForReplay({ entries }: Journals, journal: Journal, wall_ms: numb
     .entriesOf(journal)
     .filter((entry) => !known.has(entry.name_hash) && hasTimedOut(entry, signals, wall_ms))
     // Replays with ever new names of waits must not take the places of the entries.
-    .slice(0, Math.max(0, ENTRY_PLACES - JOURNAL_ENTRIES_MAX - signals.length))
+    .slice(0, Math.max(0, ENTRY_PLACES - JOURNAL_ENTRIES_MAX - DECLARED_STEPS_MAX - signals.length))
     .map(timeoutOf);
   return [...signals.map(unread), ...timeouts];
 }

@@ -3,7 +3,7 @@
 import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import type { ContinueCommand } from '../../../../protocol/messages.js';
 import { LimitError } from '../../../../protocol/queues/send_limits.js';
-import { isWait, StepKind } from '../../../../protocol/queues/workflows.js';
+import { StepKind } from '../../../../protocol/queues/workflows.js';
 import { followsRefusedAck } from '../forwarding/ack_with_sends.js';
 import type { CommandContext } from '../leases/command.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
@@ -13,12 +13,24 @@ import type { Partition } from '../leases/partition.js';
 import { NO_RECORD } from '../leases/row_table.js';
 import { interrupt } from '../leases/settle.js';
 import { AbortState } from './aborts.js';
+import { hasChildren, removalFrom } from './dependents.js';
 import { type ChildRow, type Entry, inFinishedOrder, isUnread, type Signal } from './journal_rows.js';
-import { type Admitted, type Answered, findLeased, JournalWriter, leaseLost } from './journal_writer.js';
+import {
+  type Admitted,
+  type Answered,
+  findLeased,
+  JournalWriter,
+  leaseLost,
+  MUST_UNDO,
+  type StepResult,
+} from './journal_writer.js';
 import type { Journal } from './journals.js';
 import { noteEndOfRun } from './replays.js';
 import { NO_CHILDREN } from './spawned.js';
+import { replaceChildren } from './spawns.js';
 import type { Workflows } from './state.js';
+import { planRedrive } from './undo_redrives.js';
+import { keepVersion, lastingVersionOf, setVersion } from './versions.js';
 
 /** The cost in steps that each entry adds to a restart. */
 const ENTRY_COST = 0.25;
@@ -35,6 +47,7 @@ export function checkContinue(partition: Partition, group: LeaseGroup, command: 
     if (group.leases.endingOf(command.lease) === CONTINUED) return { result: null };
     throw leaseLost();
   }
+  if (group.workflows?.undos.mustUndo(leased.journal)) return MUST_UNDO;
   const { sends } = command;
   if (sends.length > 0 && (!partition.waiting_sends.hasRoom(sends) || followsRefusedAck(leased.delivery))) {
     const problem = `queue "${partition.queue.name}" has no room for more waiting sends`;
@@ -49,9 +62,9 @@ export function applyContinue(
   group: LeaseGroup,
   command: ContinueCommand,
   now: CommandContext,
-): null {
+): StepResult {
   const leased = checkContinue(partition, group, command);
-  if ('result' in leased) return null;
+  if ('result' in leased) return leased.result;
   const { delivery } = leased;
   for (const message of command.sends) partition.waiting_sends.add(message, now);
   const writer = new JournalWriter(partition, group, leased, command);
@@ -60,6 +73,10 @@ export function applyContinue(
   if (partition.settings.stable_keys) noteEndOfRun(workflows.journals, journal);
   entries.rewrite(journal, entries.signalsOf(journal).filter(isUnread));
   sections.awaited.clear(journal);
+  // A start record has made the journal catch aborts, which the next round's handler may not do.
+  if (workflows.undos.has(journal) && !command.catches_abort) sections.abort.clear(journal);
+  workflows.undos.endRound(group, journal);
+  setVersion(workflows.journals, journal, command.version);
   detachChildren(workflows, journal);
   raiseGeneration(workflows, journal, now.wall_ms, now.locate(command.record));
   Object.assign(journal, { entries: 0, finished: 0, wait: 0, bytes: command.record.length });
@@ -87,11 +104,14 @@ function restartJournal(group: LeaseGroup, id: number, from_step_hash: number, n
   const journal = journals?.get(group, id);
   if (journal === undefined || journals === undefined || !hasFeature(now.level, 'workflow_control')) return;
   if (journals.failedStepOf(group, id) !== undefined) group.workflows?.forgetFailedStep(journal);
-  if (from_step_hash === 0 && journal.entries === journal.finished) return;
+  if (from_step_hash === 0 && journal.entries === journal.finished && !group.workflows?.undos.isUndoing(journal))
+    return;
   const { restart: section } = journals.sections;
+  const earlier = section.get(journal);
   section.put({
     key: section.keyOf(journal),
-    from_step_hash: from_step_hash || (section.get(journal)?.from_step_hash ?? 0),
+    from_step_hash: from_step_hash || (earlier?.from_step_hash ?? 0),
+    is_renewed: earlier?.is_renewed ?? 0,
   });
   const may_replace = from_step_hash !== 0 && journal.parent !== 0 && hasFeature(now.level, 'replaced_children');
   const parts = may_replace ? (group.workflows?.spawned.parts.count ?? 0) : 0;
@@ -106,8 +126,13 @@ export function finishRestart(group: LeaseGroup, id: number): void {
   if (workflows === null || journal === undefined || request === undefined) return;
   const { journals, aborts } = workflows;
   const [entries, signals] = [journals.entries.entriesOf(journal), journals.entries.signalsOf(journal)];
-  const removed = removedFrom(entries, request.from_step_hash);
-  const kept = without(entries, removed);
+  const version = lastingVersionOf(group, journal);
+  const { removed, renewed, unordered } = workflows.undos.has(journal)
+    ? planRedrive(workflows, group, journal, entries, request)
+    : removalFrom(entries, request.from_step_hash);
+  const kept = without(entries, removed).map((each) =>
+    unordered?.has(each.name_hash) ? { ...each, start_rank: 0 } : each,
+  );
   const rows = removed.size === 0 ? signals : unreadAgain(entries, signals, removed);
   const waits_at = journals.entries.entryAt(journal, journal.wait)?.name_hash;
   journals.entries.rewrite(journal, [...kept, ...rows]);
@@ -118,9 +143,7 @@ export function finishRestart(group: LeaseGroup, id: number): void {
     if (hasFeature(workflows.level, 'replaced_children')) replaceChildren(workflows, journal, removed);
     removeChildren(workflows, journal, entries, removed);
     raiseGeneration(workflows, journal, workflows.wall_ms);
-    journals.countRepeats(journal, [
-      ...namesOf(entries.filter((each) => removed.has(each.name_hash) && hadEffect(each))),
-    ]);
+    journals.countRepeats(journal, [...renewed]);
     const abort = aborts.of(group, id);
     if (abort?.state === AbortState.caught && removed.has(abort.name_hash)) group.control?.uncatchAbort(id);
   }
@@ -131,49 +154,8 @@ export function finishRestart(group: LeaseGroup, id: number): void {
   journal.finished = inFinishedOrder(kept).length;
   const wait = waits_at === undefined ? undefined : journals.find(journal, waits_at);
   journal.wait = wait === undefined ? 0 : wait.position - journals.entries.keyOf(journal);
+  keepVersion(journals, journal, version);
   journals.save(group, journal);
-}
-
-/** The names of an entry, of the steps inside it, and of the entries that could depend on it. */
-function removedFrom(entries: readonly Entry[], name_hash: number): Set<number> {
-  const first = entries.find((each) => each.name_hash === name_hash);
-  const nested = entries.filter(({ outer_hash }) => outer_hash !== 0 && outer_hash === name_hash);
-  // A step that has only failed attempts is not recorded.
-  if (first === undefined || (first.is_open && first.kind === StepKind.run)) return namesOf(nested);
-  const order = inFinishedOrder(entries);
-  // An open entry has no outcome, but a join may have counted its children.
-  const countsChildren = ({ kind, position }: Entry) => kind === StepKind.join && position > first.position;
-  const cause = first.is_open ? order.find((each) => hasChildren(first) && countsChildren(each)) : first;
-  const finished = cause === undefined ? [] : order.slice(order.indexOf(cause));
-  const open = entries.filter(({ is_open, position }) => is_open && position >= first.position);
-  const others = entries.filter((each) => each !== first && each.name_hash !== first.outer_hash);
-  const beside = namesOf(others.filter((each) => beganBefore(each, cause)));
-  const later = [...finished, ...open].filter(
-    (each) => !beside.has(each.name_hash) && (each.is_failure || !beside.has(each.outer_hash)),
-  );
-  return namesOf([first, ...nested, ...later]);
-}
-
-/**
- * Whether an entry with an effect began before another was finished, if that ever was. Waits and recorded failures are
- * left out: a join may count removed children, and a failure may be that of an abort which the redrive drops.
- */
-function beganBefore({ kind, is_failure, start_rank }: Entry, other: Entry | undefined): boolean {
-  if (isWait(kind) || is_failure) return false;
-  return other === undefined || (start_rank > 0 && start_rank <= other.rank);
-}
-
-function hasChildren({ kind, total }: Entry): boolean {
-  return total > 0 && (kind === StepKind.spawn || kind === StepKind.invoke);
-}
-
-/** A step without a value may or may not have had its effect, and only its old key keeps it from having that twice. */
-function hadEffect(entry: Entry): boolean {
-  return hasChildren(entry) || (entry.kind === StepKind.run && !entry.is_open && !entry.is_failure);
-}
-
-function namesOf(entries: readonly Entry[]): Set<number> {
-  return new Set(entries.map(({ name_hash }) => name_hash));
 }
 
 /** Returns the entries that stay, without gaps in their ranks. The next entry's rank follows from the number of entries. */
@@ -206,18 +188,6 @@ function unreadAgain(entries: readonly Entry[], signals: readonly Signal[], remo
     return signal.is_gap ? [] : { ...signal, ...unread };
   });
   return [...taken, ...others];
-}
-
-/** Marks the children of removed spawns as replaced. Those from before a `continueAsNew` have lower numbers, and stay. */
-function replaceChildren({ journals, spawned }: Workflows, journal: Journal, removed: ReadonlySet<number>): void {
-  const spawns = journals.sections.spawns.list(journal).filter(({ name_hash }) => removed.has(name_hash));
-  if (spawns.length === 0) return;
-  const first_numbers = new Map(spawns.map(({ name_hash, first_number }) => [name_hash, first_number]));
-  for (const part of spawned.partsOf(journal.parent)) {
-    const first_number = first_numbers.get(part.spawn_hash);
-    // A clean-up that runs again replaces its children like any other step.
-    if (first_number !== undefined && first_number <= part.first_number) spawned.replace({ ...part, is_clean_up: 0 });
-  }
 }
 
 /** Takes the children of removed spawns out of the parent's counts. Those that still run are not counted later either. */

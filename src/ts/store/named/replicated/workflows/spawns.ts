@@ -60,6 +60,18 @@ export function spawnOf(journals: Journals, parent: Parent, part: Part): SpawnRo
   return spawn !== undefined && spawn.first_number <= part.first_number ? spawn : null;
 }
 
+/** Marks the children of some spawns as replaced. Those from before a `continueAsNew` have lower numbers, and stay. */
+export function replaceChildren({ journals, spawned }: Workflows, journal: Journal, names: ReadonlySet<number>): void {
+  const spawns = journals.sections.spawns.list(journal).filter(({ name_hash }) => names.has(name_hash));
+  if (spawns.length === 0) return;
+  const first_numbers = new Map(spawns.map(({ name_hash, first_number }) => [name_hash, first_number]));
+  for (const part of spawned.partsOf(journal.parent)) {
+    const first_number = first_numbers.get(part.spawn_hash);
+    // A clean-up that runs again replaces its children like any other step.
+    if (first_number !== undefined && first_number <= part.first_number) spawned.replace({ ...part, is_clean_up: 0 });
+  }
+}
+
 /** Whether the end of an unfinished child still matters to a join, an invoke or a replacement. */
 export function isAwaited({ spawned, journals }: Workflows, to: PartitionName, number: number): boolean {
   const { parent, part } = spawned.ownerOf(number);
@@ -91,6 +103,7 @@ export function countChildren(
     workflows.failed_child_count += Number(is_first && failed);
     if (parent === undefined) continue;
     const group = groups.get(parent.group_id);
+    if (group !== undefined && parent.journal !== 0) informUndos(workflows, group, parent, part, child);
     if (is_first) countOutcome(workflows, group, parent, part, child, now);
     else spawned.save(parent);
     if (part.is_replaced === 1 && spawned.statsOf(parent.key).replaced === 0) {
@@ -100,6 +113,16 @@ export function countChildren(
     }
   }
   return count;
+}
+
+/** Passes on what a report on a child means for the undos of its parent. */
+function informUndos(workflows: Workflows, group: LeaseGroup, parent: Parent, part: Part, child: EndedChild): void {
+  const { journals, undos } = workflows;
+  const journal = { key: parent.id, number: parent.journal };
+  if (child.had_undo) undos.childHadUndo(group, journal);
+  if (!undos.has(journal) || !hasOutcome(child.state) || !spawnOf(journals, parent, part)) return;
+  if (!child.failed) undos.childAcknowledged(group, journal, part.spawn_hash);
+  else if (child.is_refused) undos.refuseFinal(group, journal, part.spawn_hash);
 }
 
 function countOutcome(

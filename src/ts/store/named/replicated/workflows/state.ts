@@ -23,6 +23,8 @@ import { KeptHistory } from './kept_history.js';
 import { finishRestart } from './restarts.js';
 import { SignalReads } from './signal_reads.js';
 import { type Parent, Spawned } from './spawned.js';
+import { Undos } from './undos.js';
+import { keepVersion, lastingVersionOf } from './versions.js';
 
 /** A full partition that takes children stops while about this many have yet to start. */
 const NEW_CHILDREN_MAX = 1_000;
@@ -46,6 +48,7 @@ export class Workflows {
   readonly spawned = new Spawned();
   readonly children = new Children();
   readonly child_lifecycle: ChildLifecycle;
+  readonly undos: Undos;
   readonly history = new KeptHistory((id, position, ended_ms) => this.#isLastEnd(id, position, ended_ms));
   /** The number of entries that have ever been finished, and of the children that have failed. */
   step_count = 0;
@@ -61,6 +64,7 @@ export class Workflows {
   constructor(partition: Partition) {
     this.#partition = partition;
     this.child_lifecycle = new ChildLifecycle(partition, this);
+    this.undos = new Undos(partition, this.journals);
   }
 
   /** The size with which this state counts against `STATE_BYTES_MAX`. */
@@ -131,7 +135,10 @@ export class Workflows {
     this.child_lifecycle.ended(group, id, ending, result);
     const journal = this.journals.get(group, id);
     if (journal !== undefined) this.#endJournal(group, journal, ending);
-    if (journal !== undefined && ending === 'acknowledged') this.#noteUnreadSignals(group, journal);
+    if (journal !== undefined && ending === 'acknowledged') {
+      this.undos.acknowledged(group, journal);
+      this.#noteUnreadSignals(group, journal);
+    }
     this.countHistory(id);
   }
 
@@ -193,16 +200,27 @@ export class Workflows {
 
   /** Removes the journal of a message. Its children keep running, and their outcomes are discarded. */
   dropJournal(group_id: number, id: number): void {
+    const group = this.#partition.groups.get(group_id);
+    if (group !== undefined) this.undos.forget(group, id);
     const journal = this.journals.drop(group_id, id);
     this.signal_reads.onChange?.(id);
     if (journal !== undefined) this.detachParent(journal);
   }
 
-  /** Like `dropJournal`, for a message that is replayed. */
+  /** Like `dropJournal`, for a message that is replayed. It keeps the version, and whether an abort is too late. */
   clearJournal(group: LeaseGroup, id: number): void {
-    const journal = this.journals.clear(group, id);
+    const { journals, undos } = this;
+    const journal = journals.get(group, id);
+    const marks = undos.marksOf(journal);
+    const version = lastingVersionOf(group, journal);
+    journals.clear(group, id);
     this.signal_reads.onChange?.(id);
     if (journal !== undefined) this.detachParent(journal);
+    if (marks === undefined && version === undefined) return;
+    const successor = journals.get(group, id) ?? journals.create(id);
+    keepVersion(journals, successor, version);
+    journals.save(group, successor);
+    if (marks !== undefined) undos.save(group, successor, marks);
   }
 
   /** Changes the number of a journal's unfinished children whose spawns have been removed, and returns it. */

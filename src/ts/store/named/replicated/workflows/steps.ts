@@ -23,10 +23,15 @@ import {
 } from './journal_writer.js';
 import { addChildren, nextChildIndex } from './spawns.js';
 
+/** The record of an undo has only a name. One up to this size is admitted beyond the limits of its journal. */
+const UNDO_BYTES_MAX = 1_024;
+
 /** A command that has passed its checks and will change something. */
 interface AdmittedStep extends Admitted {
   /** The open entry that the command continues. */
   readonly earlier: Entry | undefined;
+  /** Set if the command belongs to an undo, which must not fail for lack of room. */
+  readonly is_undo: boolean;
 }
 
 /**
@@ -48,8 +53,10 @@ export function checkStep(
     checkKind(earlier, kind);
     if (!earlier.is_open || kind === StepKind.invoke) return repeated(group, journal, [earlier]);
   }
-  checkRoom(journal, earlier, record.length, level);
-  if (kind === StepKind.run) return { delivery, journal, earlier, sends: [] };
+  const undos = group.workflows?.undos;
+  const is_undo = undos?.checkUndo(journal, command.undone_hash) === true && record.length <= UNDO_BYTES_MAX;
+  if (!is_undo) checkRoom(journal, earlier, record.length, level);
+  if (kind === StepKind.run) return { delivery, journal, earlier, is_undo, sends: [] };
   const stored = earlier?.total ?? 0;
   checkArgument(
     first_index <= stored,
@@ -58,13 +65,14 @@ export function checkStep(
   );
   const sends = command.sends.slice(stored - first_index);
   if (earlier !== undefined && sends.length === 0 && !command.done) return repeated(group, journal, [earlier]);
+  checkArgument(!undos?.isUndoing(journal), 'a workflow cannot spawn children while it undoes its steps');
   const next_index = journal && group.workflows ? nextChildIndex(group.workflows, journal) : 0;
   checkLimit(next_index + sends.length, CHILDREN_MAX, 'a message', 'children', 'divide them among several parents');
   if (sends.length > 0 && !partition.waiting_sends.hasRoom(sends)) {
     const problem = `too many messages wait for room in queue "${sends[0]?.queue}"`;
     throw new LimitError('queue_full', 'waiting_sends', problem, 'repeat this part of the spawn later');
   }
-  return { delivery, journal, earlier, sends };
+  return { delivery, journal, earlier, is_undo, sends };
 }
 
 /** Records a step, a part of a spawn or the start of an invoke. Throws QueueError. */
@@ -86,6 +94,7 @@ export function applyStep(
   const time_ms = is_open ? deadline_ms : now.wall_ms;
   const content = { kind, name_hash, is_open, time_ms, total: stored + sends.length, outer_hash, start_rank };
   const entry = writer.put(content, now.locate(command.record), earlier);
+  if (kind === StepKind.run) writer.workflows.undos.succeeded(group, writer.journal, name_hash, command.undone_hash);
   writer.resetAttempts();
   return writer.save([entry]);
 }
@@ -95,15 +104,23 @@ export function checkFailure(group: LeaseGroup, command: FailStepCommand, { leve
   const leased = findLeased(group, command);
   if (leased === undefined) throw leaseLost();
   const { delivery, journal } = leased;
-  if (command.after === AfterFailure.end) return { delivery, journal, earlier: undefined };
+  const undos = group.workflows?.undos;
+  if (command.after === AfterFailure.refused) {
+    const is_open = journal !== undefined && undos?.openFinal(journal, command.name_hash) !== undefined;
+    return is_open ? { delivery, journal, earlier: undefined, is_undo: true } : repeated(group, journal, []);
+  }
+  if (command.after === AfterFailure.end)
+    return { delivery, journal, earlier: undefined, is_undo: undos?.isUndoing(journal) === true };
   const earlier = group.workflows?.journals.find(journal, command.name_hash);
   if (earlier?.is_open === false) return repeated(group, journal, [earlier]);
   if (earlier !== undefined && command.after === AfterFailure.retry) {
     checkKind(earlier, StepKind.run);
     if (earlier.total >= command.attempt) return repeated(group, journal, []);
   }
-  checkRoom(journal, earlier, command.record.length, level);
-  return { delivery, journal, earlier };
+  const is_undo = undos?.checkUndo(journal, command.undone_hash) === true;
+  if (is_undo) checkArgument(command.after === AfterFailure.retry, 'a workflow cannot skip an undo that has failed');
+  else checkRoom(journal, earlier, command.record.length, level);
+  return { delivery, journal, earlier, is_undo };
 }
 
 /** Records a final failure or a failed attempt of a step, or the step that has ended the handler. Throws QueueError. */
@@ -116,15 +133,25 @@ export function applyFailure(
   const step = checkFailure(group, command, now);
   if ('result' in step) return step.result;
   const { earlier } = step;
-  const { id, name_hash, after, is_abort, outer_hash } = command;
+  const { id, lease, name_hash, after, outer_hash } = command;
   const writer = new JournalWriter(partition, group, step, command);
   const { journal, workflows } = writer;
   const record = now.locate(command.record);
+  // In a workflow with undos, only the last undo ends an abort.
+  const has_undos = workflows.undos.has(journal);
+  const is_abort = command.is_abort && !has_undos;
+  if (after === AfterFailure.refused) {
+    workflows.undos.refuseFinal(group, journal, name_hash);
+    return writer.save();
+  }
   if (after === AfterFailure.end) {
-    const { failed_step } = workflows.journals.sections;
-    failed_step.put({ key: failed_step.keyOf(journal), ...(name_hash === 0 ? NO_RECORD : record) });
+    const { failed_step, exhausted } = workflows.journals.sections;
+    if (command.is_exhausted) exhausted.put({ key: exhausted.keyOf(journal), lease });
+    if (name_hash !== 0 || !command.is_exhausted)
+      failed_step.put({ key: failed_step.keyOf(journal), ...(name_hash === 0 ? NO_RECORD : record) });
     const result = writer.save();
-    if (is_abort || workflows.aborts.isCleanedUp(group, journal, name_hash)) workflows.aborts.stopCatching(group, id);
+    if (is_abort || (!has_undos && workflows.aborts.isCleanedUp(group, journal, name_hash)))
+      workflows.aborts.stopCatching(group, id);
     return result;
   }
   if (after === AfterFailure.retry) {

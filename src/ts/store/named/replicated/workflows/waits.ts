@@ -23,6 +23,7 @@ import {
   JournalWriter,
   leaseLost,
   type Moment,
+  MUST_UNDO,
   repeated,
   type StepResult,
 } from './journal_writer.js';
@@ -77,7 +78,11 @@ export function checkWait(group: LeaseGroup, command: StepCommand, now: Moment):
   // A late copy must finish nothing more, because its worker would not learn of that.
   const finished = inFinishedOrder(earlier === undefined ? pending : [earlier, ...pending]);
   if (finished.length > 0) return repeated(group, journal, finished);
-  if (group.workflows?.aborts.isPending(group, id) && !command.catches_abort) {
+  const undos = group.workflows?.undos;
+  if (undos?.mustUndo(journal)) {
+    const is_backoff = name_hash === 0 && pending.every((each) => each.kind === StepKind.run);
+    if (!is_backoff || !undos.isUndoing(journal)) return MUST_UNDO;
+  } else if (group.workflows?.aborts.isPending(group, id) && !command.catches_abort) {
     const problem = 'the workflow has been aborted, and must run its clean-up';
     throw new QueueError('invalid_argument', `${problem}: use a worker that catches aborts`, false, 'on_abort');
   }
@@ -176,7 +181,9 @@ export function rescheduleWait(
  * Whether a worker asks only for backoffs although its delivery has told it of the abort. It does so for the steps that an
  * abort must not fail. A worker with an earlier lease may not know of the abort yet.
  */
-function defersAbort(group: LeaseGroup, { delivery, wait, pending }: AdmittedWait): boolean {
+function defersAbort(group: LeaseGroup, { delivery, journal, wait, pending }: AdmittedWait): boolean {
+  // `checkWait` has admitted only the backoffs of undos.
+  if (group.workflows?.undos.isUndoing(journal)) return true;
   return wait === undefined && pending.every(({ kind }) => kind === StepKind.run) && !group.isAbortPending(delivery.id);
 }
 

@@ -6,7 +6,9 @@ import type { CommandContext } from '../command.js';
 import type { LaneGroup } from '../lanes/lane_group.js';
 import type { Partition } from '../partition.js';
 import { statusesOf } from '../status.js';
+import { isUnfinished } from '../unfinished.js';
 import { withKnownHistory } from './lost_history.js';
+import { hasStayingLetter } from './staying_letters.js';
 
 /** Aborts a message in a group, or in all if `group_id` is 0. Returns 1 if the abort is its first in one of them. */
 export function applyAbort(partition: Partition, group_id: number, command: AbortCommand, now: CommandContext): number {
@@ -17,20 +19,26 @@ export function applyAbort(partition: Partition, group_id: number, command: Abor
 function abort(partition: Partition, group_id: number, command: AbortCommand, now: CommandContext): number {
   const { id, is_forced } = command;
   const only = group_id === 0 ? undefined : partition.laneGroup(group_id);
-  const dead_in = groupsWithDeadLetter(partition, id, now).filter((group) => group === (only ?? group));
-  if (dead_in.length === 0 && !partition.isUnsettled(id)) return 0;
+  const selected = only === undefined ? (partition.shared?.groups ?? []) : [only];
+  const late_in = is_forced ? [] : selected.filter((group) => group.workflows?.undos.isTooLate(group, id));
+  for (const group of late_in) redriveForFinalStep(partition, group, id, now);
+  const others = selected.filter((group) => !late_in.includes(group));
+  const dead_in = groupsWithDeadLetter(partition, id, now).filter((group) => others.includes(group));
+  const is_open =
+    late_in.length === 0 ? partition.isUnsettled(id) : others.some((group) => isUnfinished(partition, group, id));
+  if (dead_in.length === 0 && !is_open) return 0;
   const control = partition.useControl();
   const reason = command.reason.length === 0 ? null : now.locate(command.reason);
   let is_first = control.abort(id, only, reason, is_forced);
   for (const group of dead_in) {
+    const stays = staysInGroup(partition, group, id);
     if (is_forced) group.workflows?.child_lifecycle.giveUp(group, id);
     if (!control.of(group).markDead(id, reason, is_forced)) {
       group.workflows?.aborts.repeat(group, id);
       continue;
     }
     is_first = true;
-    // A dead-letter queue may have a copy even of a letter that is still here, and only a redrive takes that back.
-    if (partition.settings.dead_letter_queue === '') redriveAborted(group, id, now);
+    if (stays) redriveAborted(group, id, now);
     if (only === undefined) for (const { position } of partition.copiesOf(id)) control.aborted.add(position);
   }
   return Number(is_first);
@@ -44,6 +52,21 @@ function groupsWithDeadLetter(partition: Partition, id: number, now: CommandCont
     const has_moved = outcome === 'dead_lettered' && partition.settings.dead_letter_queue !== '';
     return group !== undefined && (is_here || has_moved) ? partition.laneGroup(group.entry.group_id) : [];
   });
+}
+
+/**
+ * Whether an abort may redrive a dead letter at once. A dead-letter queue may have a copy even of a letter that is still
+ * here, and only an operator's redrive takes that back.
+ */
+export function staysInGroup(partition: Partition, group: LaneGroup, id: number): boolean {
+  return partition.settings.dead_letter_queue === '' || hasStayingLetter(group, id);
+}
+
+/** Answers an abort that is too late. If the message has died in a final step, that step must now succeed or refuse. */
+export function redriveForFinalStep(partition: Partition, group: LaneGroup, id: number, now: CommandContext): void {
+  const is_dead = group.dead.firstWithId(id) !== undefined && !isUnfinished(partition, group, id);
+  if (is_dead && group.workflows?.undos.awaitsFinalStep(group, id) && staysInGroup(partition, group, id))
+    redriveAborted(group, id, now);
 }
 
 /** Redrives an aborted message. A failed replay leaves a second dead letter, but the clean-up must run only once. */

@@ -79,7 +79,8 @@ export class GroupControl {
 
   /**
    * Aborts a message that the group has not finished. One that is in flight keeps its lease. Unless the abort is forced,
-   * a workflow that catches aborts is only woken. Returns false if the message was aborted already.
+   * a workflow that catches aborts is only woken. Returns false if the message was aborted already, or if the abort
+   * is too late.
    */
   abort(id: number, reason: RecordLocation | null, is_forced = false): boolean {
     const group = this.#group;
@@ -92,10 +93,11 @@ export class GroupControl {
       return false;
     }
     const { workflows } = group;
+    if (!is_forced && workflows?.undos.isTooLate(group, id)) return false;
     const caught = workflows?.aborts.of(group, id);
     const is_first = caught === undefined || caught.state === AbortState.none;
     this.abort_count += Number(is_first);
-    if (caught !== undefined && !is_forced && !this.#awaitsReplay(id)) {
+    if (this.#catchesAbort(id) && !is_forced && !this.#awaitsReplay(id)) {
       if (!is_first) {
         workflows?.aborts.repeat(group, id);
         return false;
@@ -118,6 +120,7 @@ export class GroupControl {
       length,
       checksum,
     });
+    workflows?.undos.publish(group, id);
     if (delivery?.state !== DeliveryState.IN_FLIGHT) {
       // The end of the last attempt is unknown, so its start would make the wait look like a part of it.
       this.times.remove(id);
@@ -133,9 +136,13 @@ export class GroupControl {
    */
   markDead(id: number, reason: RecordLocation | null, is_forced = false): boolean {
     const group = this.#group;
+    const { workflows } = group;
+    // A forced abort ends a workflow whose undo keeps failing.
+    const skips_undos =
+      is_forced && workflows?.undos.has(workflows.journals.get(group, id)) && workflows.aborts.forget(group, id);
     if (group.isAbortRequested(id)) return false;
-    this.abort_count += 1;
-    if (!is_forced && group.workflows?.aborts.of(group, id)) group.workflows.aborts.request(group, id, reason, true);
+    this.abort_count += Number(!skips_undos);
+    if (!is_forced && this.#catchesAbort(id)) workflows?.aborts.request(group, id, reason, true);
     else {
       const { instance, offset, length, checksum } = reason ?? NO_RECORD;
       const attempts = (group.dead.firstWithId(id) ?? group.outcomes.summary(id))?.attempts ?? 0;
@@ -149,6 +156,7 @@ export class GroupControl {
         length,
         checksum,
       });
+      workflows?.undos.publish(group, id);
     }
     for (const ref of this.#partition.copiesOf(id)) this.#skip(ref);
     // Its dead children may be redriven before it is.
@@ -197,14 +205,15 @@ export class GroupControl {
 
   /**
    * Removes an aborted message from the group. A lease that it still has remains good for an ack, unless the message
-   * becomes the dead letter `history_lost`.
+   * has begun its undos, or becomes the dead letter `history_lost`.
    */
   endIfAborted(id: number): void {
     if (!this.isAborted(id)) return;
     const group = this.#group;
     const delivery = group.unsettled.get(id);
     const is_lost = hasLostHistory(this.#partition, id);
-    if (delivery !== undefined) group.endLease(delivery, is_lost ? LOST : ABORTED);
+    const is_undoing = group.workflows?.undos.isUndoing(group.workflows.journals.get(group, id));
+    if (delivery !== undefined) group.endLease(delivery, is_lost || is_undoing ? LOST : ABORTED);
     let withdrawn: MessageRef | undefined;
     for (const ref of this.#partition.messages.withId(id)) {
       this.#skip(ref);
@@ -273,6 +282,19 @@ export class GroupControl {
   decode(reader: SectionReader): void {
     this.abort_count = reader.u64();
     for (const part of [this.aborts, this.aborted, this.gaps, this.replayed, this.times]) part.decode(reader);
+  }
+
+  /** Whether a replay is about to end a message's lease, and to clear its journal. */
+  isBeingReplayed(id: number): boolean {
+    return this.#group.is_behind && this.#awaitsReplay(id);
+  }
+
+  /** Whether a worker has to get the abort of a message. After its last undo, a workflow has nothing left to do. */
+  #catchesAbort(id: number): boolean {
+    const group = this.#group;
+    const { workflows } = group;
+    if (workflows?.aborts.of(group, id) === undefined) return false;
+    return workflows.undos.of(workflows.journals.get(group, id))?.is_done !== true;
   }
 
   /** A replay that has yet to clear a journal would clear its abort too. */

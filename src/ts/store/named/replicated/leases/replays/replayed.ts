@@ -5,6 +5,7 @@
 
 import { dropEarlierKeys, rewindJournal } from '../../workflows/replays.js';
 import { finishRestart } from '../../workflows/restarts.js';
+import { forgetVersion } from '../../workflows/versions.js';
 import type { LaneGroup } from '../lanes/lane_group.js';
 import type { LeaseGroup, MessageSource } from '../lease_group.js';
 import type { MessageRef } from '../message_ref.js';
@@ -21,7 +22,7 @@ export function replaysStably(source: MessageSource, group: LeaseGroup, id: numb
 /** Prepares a backlog message that is about to be scheduled. Only a replayed one has anything to renew or to replace. */
 export function prepareReplayed(source: MessageSource, group: LaneGroup, ref: MessageRef, steps: StepBudget): void {
   const { id, position } = ref;
-  if (group.renewals?.applyPending(ref)) dropEarlierKeys(group, id);
+  if (group.renewals?.applyPending(ref)) beginAnew(source, group, id, steps);
   if (!source.hasStableKeys(id) && renewalOf(group, id) === 0) return;
   // A dead letter has a summary for as long as the table has its original, which spares other messages the search.
   if (group.dead.count > 0 && (group.outcomes.summary(id) !== undefined || group.isRedriven(position))) {
@@ -33,6 +34,17 @@ export function prepareReplayed(source: MessageSource, group: LaneGroup, ref: Me
   steps.take(SEARCH_COST);
   for (const copy of source.copiesOf(id))
     if (copy.position > position && group.waiting.has(copy.position)) group.discard(copy, 'superseded');
+}
+
+/** With `new_keys`, a replayed workflow is new work: it has no version yet, and nothing to undo. */
+function beginAnew(source: MessageSource, group: LaneGroup, id: number, steps: StepBudget): void {
+  const { workflows } = group;
+  dropEarlierKeys(group, id);
+  finishRestart(group, id);
+  workflows?.undos.forget(group, id);
+  resetJournal(source, group, id, steps);
+  const journal = workflows?.journals.get(group, id);
+  if (workflows !== null && journal !== undefined) forgetVersion(workflows, journal);
 }
 
 /** Lets the workflow of a replayed message start over. */
