@@ -13,12 +13,12 @@ type AbortOptions struct {
 	Reason string
 	// Group limits the abort to one group. The default is every group.
 	Group string
-	// Force ends a waiting workflow without its clean-up.
+	// Force ends a waiting workflow without its undos or its clean-up, even after a final step has begun.
 	Force bool
 }
 
 // Abort ends a waiting or dead message, or asks the handler of a running one to stop. It reports whether the message
-// has this abort or an earlier one, which is false if it has succeeded first.
+// has this abort or an earlier one, which is false if it has succeeded first or [Status.AbortTooLate] is set.
 func (q *Queue) Abort(ctx context.Context, id string, options AbortOptions) (bool, error) {
 	var reply struct {
 		Applied bool `json:"abort_applied"`
@@ -28,9 +28,15 @@ func (q *Queue) Abort(ctx context.Context, id string, options AbortOptions) (boo
 	return reply.Applied, err
 }
 
-// Cancel removes a message for all groups, in any state.
+// Cancel removes a message for all groups, in any state. For a workflow with undos pending, it fails with
+// [ErrUndosPending].
 func (q *Queue) Cancel(ctx context.Context, id string) error {
 	return q.child("message", id).request(ctx, "DELETE", "", nil, nil)
+}
+
+// ForceCancel is like [Queue.Cancel], but also removes a workflow with undos pending. Its undos never run.
+func (q *Queue) ForceCancel(ctx context.Context, id string) error {
+	return q.child("message", id).request(ctx, "DELETE", "?force=true", nil, nil)
 }
 
 // Reschedule gives a delayed or retrying message a new wait, from now. Zero makes it ready.

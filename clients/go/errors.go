@@ -27,6 +27,7 @@ const (
 	ErrMessageFinished  Code = "message_finished"   // The message has ended, and reads no signal.
 	ErrQueueExists      Code = "queue_exists"       // The queue exists with other settings.
 	ErrQueueProtected   Code = "queue_protected"    // The queue is protected against this deletion or purge.
+	ErrUndosPending     Code = "undos_pending"      // A workflow stays, because an abort would undo its steps.
 	ErrQueueFull        Code = "queue_full"         // The queue has reached its size limit.
 	ErrStoreFull        Code = "store_full"         // The disks or the memory of the nodes are full.
 	ErrDedupTableFull   Code = "dedup_table_full"   // The queue remembers too many deduplication ids.

@@ -26,6 +26,20 @@ type Status struct {
 	Progress string `json:"progress"`
 	// AbortRequested is set while the handler of an aborted message runs.
 	AbortRequested bool `json:"abort_requested"`
+	// AbortTooLate is set if an abort would change nothing, because a workflow has begun a final step.
+	AbortTooLate bool `json:"abort_too_late"`
+	// UndosPending is the number of a workflow's steps that an abort would undo.
+	UndosPending int `json:"undos_pending"`
+	// PendingUndos has the names of those steps.
+	PendingUndos []string `json:"pending_undos"`
+	// Undone is the number of steps that have been undone.
+	Undone int `json:"undone"`
+	// UndoneSteps has the names of those steps.
+	UndoneSteps []string `json:"undone_steps"`
+	// Undoing is set once a workflow has begun its undos, until they are over.
+	Undoing bool `json:"undoing"`
+	// Version is the version of the worker under which a workflow began.
+	Version int64 `json:"version"`
 	// ReplacedBy is the id of the message that has replaced this one.
 	ReplacedBy string `json:"replaced_by"`
 	// Errors has the last five failed attempts, oldest first.

@@ -9,6 +9,7 @@ export type { FollowOptions } from './sdk/api/follow.js';
 export { Group, type ReplayOptions } from './sdk/api/group.js';
 export { type KindHandler, MessageKind, type SendTarget } from './sdk/api/kind.js';
 export type { WorkKindsOptions } from './sdk/api/kind_router.js';
+export type { CancelOptions, RemovalOptions } from './sdk/api/left_out.js';
 export type { DeadLetterOptions, ListedMessage, ListingOptions, PeekOptions } from './sdk/api/listing.js';
 export { type AckOptions, Message, type NackOptions, type PostponeOptions } from './sdk/api/message.js';
 export type { PushInfo, PushOptions } from './sdk/api/push.js';

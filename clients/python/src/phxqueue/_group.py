@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Generator, Iterable, Mapping
 from concurrent.futures import Future
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, TypedDict
+from typing import TYPE_CHECKING, Any, Literal, TypedDict
 from urllib.parse import urlencode
 
 from ._bodies import check_kind
@@ -15,6 +15,7 @@ from ._creation import create_group
 from ._delivery import QueueRef, SessionOwner
 from ._errors import PhxQueueError, argument_error, needing_level
 from ._json import Json, to_json
+from ._left_out import OnLeftOut, change_messages
 from ._limits import check_name
 from ._options import as_number, as_tenant, as_text, read_flag, read_settings, to_instant
 
@@ -91,36 +92,46 @@ class BaseGroup:
         return self._client._session.request("POST", f"{self._path}/resume")
 
     @operation
-    def purge(self, **filter: Unpack[PurgeFilter]) -> Future[int]:
-        """Discards the unsettled messages, or those of one tenant or key, except dead letters. Returns their number."""
+    def purge(
+        self, *, force: bool = False, on_left_out: OnLeftOut | None = None, **filter: Unpack[PurgeFilter]
+    ) -> Future[int]:
+        """Discards the unsettled messages, or those of one tenant or key, except dead letters. Returns their number.
+
+        Without `force`, it leaves out the workflows with `undos_pending`. If there are any, it calls `on_left_out` with
+        their number, or else logs a warning. That function runs on the client's own thread, and must not block.
+        """
         fields = {name: as_tenant(value) if name == "tenant" else as_text(value) for name, value in filter.items()}
         # A variable that is None by mistake must not discard the messages of all tenants.
         if not all(name in ("tenant", "key") and isinstance(value, str) for name, value in fields.items()):
             raise argument_error(f"a purge takes a tenant and a key, which must be strings, not {filter!r}")
-        return self._client._session.count(f"{self._path}/purge", fields, change_of=self._queue_path)
+        return self._change("purge", {**fields, "force": True} if read_flag("force", force) else fields, on_left_out)
 
     @operation
-    def replay(self, since: datetime, *, only_skipped: bool = False, new_keys: bool = False) -> Future[int]:
+    def replay(
+        self,
+        since: datetime,
+        *,
+        only_skipped: bool = False,
+        new_keys: bool = False,
+        on_left_out: OnLeftOut | None = None,
+    ) -> Future[int]:
         """Delivers again the messages that became ready at or after `since`. Returns their number.
 
         With `only_skipped`, it leaves out those that the group has had, which suits a corrected filter.
         With `new_keys`, the messages and their steps get new idempotency keys, so that their work takes effect again.
-        That needs a queue with `stable_keys`.
+        That needs a queue with `stable_keys`. Without it, the replay leaves out the workflows with undos that have not
+        succeeded, and reports their number as `purge` does.
         """
         body: Json = {"since": to_instant("since", since)}
         if only_skipped:
             body["only_skipped"] = True
         if read_flag("new_keys", new_keys):
             body["new_keys"] = True
-        session, request = self._client._session, to_json(body)
+        return self._change("replay", body, on_left_out)
 
-        async def replay() -> int:
-            with needing_level(8, "new_keys" if "new_keys" in body else None):
-                path = f"{self._path}/replay"
-                reply = await session.transport.request("POST", path, request, change_of=self._queue_path)
-                return int(reply["count"])
-
-        return session.call(replay)
+    def _change(self, action: Literal["purge", "replay"], body: Json, on_left_out: OnLeftOut | None) -> Future[int]:
+        session, queue = self._client._session, self._queue_path
+        return change_messages(session, action, body, below=self._path, change_of=queue, on_left_out=on_left_out)
 
     @operation
     def tenants(self, limit: int = 100) -> Future[list[Json]]:

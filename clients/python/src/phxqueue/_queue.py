@@ -18,6 +18,7 @@ from ._group import AsyncGroup, Group
 from ._io import now
 from ._json import Json, to_json, well_formed
 from ._kind import AsyncMessageKind, KindHandler, MessageKind, to_routes
+from ._left_out import OnLeftOut, change_messages
 from ._limits import check_name
 from ._message_calls import KindOrQueue, as_reason, to_query
 from ._options import (
@@ -108,9 +109,20 @@ class BaseQueue(KindOrQueue[Body]):
         self.name = self._queue_name
 
     @operation
-    def cancel(self, id: str) -> Future[Json]:
-        """Removes a message for all groups, in any state, even while its handler runs. Prefer `abort`."""
-        return self._client._session.request("DELETE", f"{self._path}/messages/{check_name(id)}")
+    def cancel(self, id: str, *, force: bool = False) -> Future[Json]:
+        """Removes a message for all groups, in any state, even while its handler runs. Prefer `abort`.
+
+        Without `force`, it raises `undos_pending` for a workflow whose steps an abort would undo.
+        """
+        session, path = self._client._session, f"{self._path}/messages/{check_name(id)}"
+        if not read_flag("force", force):
+            return session.request("DELETE", path)
+
+        async def cancel() -> Json:
+            with needing_level(8, "force"):
+                return await session.transport.request("DELETE", f"{path}?force=true", repeatable=True)
+
+        return session.call(cancel)
 
     @operation
     def reschedule(
@@ -200,10 +212,17 @@ class BaseQueue(KindOrQueue[Body]):
         return session.call(redrive)
 
     @operation
-    def drop_dead_letters(self, **selection: Unpack[DeadLetterSelection]) -> Future[int]:
-        """Deletes dead letters, unblocks their keys, and returns their number."""
-        path = f"{self._path}/dead-letters/drop"
-        return self._client._session.count(path, _check_selection(selection), change_of=self._path)
+    def drop_dead_letters(
+        self, *, force: bool = False, on_left_out: OnLeftOut | None = None, **selection: Unpack[DeadLetterSelection]
+    ) -> Future[int]:
+        """Deletes dead letters, unblocks their keys, and returns their number.
+
+        Without `force`, it leaves out the workflows with `undos_pending`, and reports their number as `purge` does.
+        If such a workflow is the only id, it raises `undos_pending`.
+        """
+        body = {**_check_selection(selection), **({"force": True} if read_flag("force", force) else {})}
+        session, path = self._client._session, f"{self._path}/dead-letters"
+        return change_messages(session, "drop", body, below=path, change_of=self._path, on_left_out=on_left_out)
 
     @operation
     def info(self) -> Future[Json]:

@@ -158,15 +158,6 @@ class Session:
         """Deletes something at most once. `change_of` is the path of its queue."""
         return self.call(lambda: self.transport.request("DELETE", path, change_of=change_of))
 
-    def count(self, path: str, body: object, *, change_of: str) -> Future[int]:
-        """Makes a change at most once, and returns the number of messages that it has affected."""
-        content = to_json(body)
-
-        async def change() -> int:
-            return int((await self.transport.request("POST", path, content, change_of=change_of))["count"])
-
-        return self.call(change)
-
     def read_pages(self, path: str, field: str) -> Future[list[Json]]:
         """Reads all pages of a list."""
 

@@ -6,6 +6,7 @@ import { BATCH_MESSAGES_MAX, DEFAULT_PRIORITY } from '../../common/queue_api/api
 import type { MessageJson } from '../../common/queue_api/message_fields.js';
 import { STACK_HEADING, splitError } from '../../common/text/error_text.js';
 import { currentStep, describeChildren, describeStep, describeStepError } from '../../common/text/step_text.js';
+import { describePendingUndos, stepTitle, stepUndoneBy, undoNoteOf } from '../../common/text/undo_text.js';
 import type { StatusJson } from '../../sdk/formats/wire.js';
 import { formatCount } from '../table.js';
 import { type Api, queuePath } from './api.js';
@@ -143,7 +144,9 @@ export function noteMissingTenant({ key, tenant }: { readonly key?: string; read
 
 /** Returns the table of a listing, with the columns for kinds, lanes and steps that some of its messages need. */
 export function withOptionalColumns(messages: readonly (Message & Progress)[], ...table: Table): Table {
-  const steps = messages.map((message) => currentStep(message) ?? message.origin?.failed_step);
+  const steps = messages
+    .map((message) => currentStep(message) ?? message.origin?.failed_step)
+    .map((step) => step && stepTitle(step));
   const kinds = messages.map(kindOf).map((kind) => kind && preview(kind));
   let [header, rows] = table;
   const insert = (column: number, name: string, cells: readonly Cell[]): void => {
@@ -158,6 +161,8 @@ export function withOptionalColumns(messages: readonly (Message & Progress)[], .
     insert(header.indexOf('KEY'), 'TENANT', tenants);
   }
   if (steps.some((step) => step !== undefined)) insert(header.indexOf('ATTEMPTS') + 1, 'STEP', steps);
+  const undos = messages.map(({ undos_pending }) => undos_pending || undefined);
+  if (undos.some(Boolean)) insert(header.indexOf('ATTEMPTS') + 1, 'UNDOS PENDING', undos);
   return [header, rows];
 }
 
@@ -211,14 +216,18 @@ function splitLog(reason: string): [error: string, log: string] {
 }
 
 /** The recorded steps, the failed attempts and the unread signals, in the order of their times. */
-function timeline({ steps = [], errors = [], signals = [] }: Progress): [string, string | undefined][] {
+function timeline(status: Progress): [string, string | undefined][] {
+  const { steps = [], errors = [], signals = [] } = status;
   const events: { label: string; at: string; text: string; log?: string }[] = [
     ...steps.map((step) => {
       const { text, value } = describeStep(step);
+      const undone = stepUndoneBy(step.name);
+      const note = undoNoteOf(step.name, status);
+      const name = undone ?? (note === undefined ? step.name : `${step.name} (${note})`);
       return {
-        label: 'step',
+        label: undone === undefined ? 'step' : 'undo',
         at: step.at,
-        text: printable(`${step.name}: ${text}${value ? `, ${preview(value.trimEnd())}` : ''}`),
+        text: printable(`${name}: ${text}${value ? `, ${preview(value.trimEnd())}` : ''}`),
       };
     }),
     ...errors.map(({ attempt, at, reason }) => {
@@ -243,17 +252,35 @@ function timeline({ steps = [], errors = [], signals = [] }: Progress): [string,
 function workflowFields(status: Progress): [string, string | undefined][] {
   const { running_step, failed_step, awaited_signals, retries = [], missed_signals, generation, carried } = status;
   return [
-    ['runs step', running_step && printable(running_step)],
-    ['failed step', failed_step && printable(failed_step)],
+    ['runs step', running_step && printable(stepTitle(running_step))],
+    ['failed step', failed_step && printable(stepTitle(failed_step))],
     ['awaits', awaited_signals && printable(awaited_signals.join(', '))],
     ...retries.map(({ name, attempts, due_at, error }): [string, string] => [
       'step retry',
-      printable(`${name}: attempt ${attempts + 1} is due at ${due_at}, after ${preview(describeStepError(error))}`),
+      printable(
+        `${stepTitle(name)}: attempt ${attempts + 1} is due at ${due_at}, after ${preview(describeStepError(error))}`,
+      ),
     ]),
     ['missed', missed_signals ? `${formatCount(missed_signals, 'signal')}, because too many were unread` : undefined],
     ['generation', generation ? String(generation) : undefined],
     ['carried', carried && printable(preview(carried.trimEnd()))],
   ];
+}
+
+/** What a workflow has undone, and what an abort would do. */
+function undoFields(status: Progress): [string, string | undefined][] {
+  const { undoing, undone, undone_steps, version } = status;
+  const pending = describePendingUndos(status);
+  return [
+    ['version', version ? String(version) : undefined],
+    ['undone', undone ? printable(undone_steps?.join(', ') || formatCount(undone, 'step')) : undefined],
+    [undoing ? 'undoing' : 'abort undoes', pending && printable(pending)],
+  ];
+}
+
+function describeAbortState({ abort_requested, abort_too_late, outcome }: Progress): string | undefined {
+  if (abort_requested) return 'requested';
+  return abort_too_late && outcome !== 'acknowledged' ? 'too late, because a final step has begun' : undefined;
 }
 
 /** Which dead letter blocks the key of the message with this id, and how to unblock it. */
@@ -267,7 +294,7 @@ function statusFields(status: Progress, blocking: readonly [string, string][]): 
   const { waiting_for, waiting_step, children, result, result_base64, result_omitted } = status;
   const fields: [string, string | undefined][] = [
     ['outcome', status.outcome?.replace('_', ' ')],
-    ['abort', status.abort_requested ? 'requested' : undefined],
+    ['abort', describeAbortState(status)],
     ['replaced by', status.replaced_by],
     ['started', status.started_at],
     ['finished', status.finished_at],
@@ -275,10 +302,11 @@ function statusFields(status: Progress, blocking: readonly [string, string][]): 
       'waits for',
       waiting_step === undefined
         ? waiting_for?.replace('_', ' ')
-        : `${waiting_for}, in step ${printable(waiting_step)}`,
+        : `${waiting_for}, in step ${printable(stepTitle(waiting_step))}`,
     ],
     ...blocking,
     ...workflowFields(status),
+    ...undoFields(status),
     ['children', children && describeChildren(children)],
     ['dead children', status.dead_children ? `${status.dead_children}, to be redriven or dropped` : undefined],
     ['replaced children', status.replaced_children ? `${status.replaced_children} yet to end` : undefined],

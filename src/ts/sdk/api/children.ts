@@ -40,6 +40,8 @@ export interface ChildOutcome<Result = unknown>
   readonly id?: string;
   /** A child is `lost` if it has disappeared, for example with its queue. */
   readonly outcome: 'acknowledged' | 'dead_lettered' | 'expired' | 'purged' | 'aborted' | 'lost';
+  /** Set for a dead letter whose handler has refused it with a `NonRetryableError`, as opposed to using up its attempts. */
+  readonly refused?: boolean;
 }
 
 /** The state of a workflow's children when `Step.join` ended. */

@@ -8,12 +8,13 @@ import { OptionReader, optionsObject, withoutIndex } from '../base/options.js';
 import { formatInstant, pathOf, toCamelCase, toCamelName, toSnakeCase } from '../formats/wire.js';
 import type { Session } from '../session/session.js';
 import { namingUpgrade } from '../workflows/errors.js';
+import { type CountJson, namingForce, type RemovalOptions, reportLeftOut } from './left_out.js';
 import type { PushInfo, PushOptions } from './push.js';
 import type { GroupChanges, GroupInfo, NewGroupSettings, PurgeFilter, TenantInfo } from './settings.js';
 import { settingsRequest } from './settings_options.js';
 
 /** Options of `Group.replay`. */
-export interface ReplayOptions {
+export interface ReplayOptions extends Pick<RemovalOptions, 'onLeftOut'> {
   /**
    * Leaves out the messages that the group has had, which suits a corrected filter.
    * @default false
@@ -33,10 +34,10 @@ type Json = Readonly<Record<string, unknown>>;
 const TENANTS_OPTIONS = new OptionReader<{ readonly limit?: number }>('tenants', { limit: 'number' });
 const REPLAY_OPTIONS = new OptionReader<ReplayOptions>(
   'replay',
-  { onlySkipped: 'boolean', newKeys: 'boolean' },
+  { onlySkipped: 'boolean', newKeys: 'boolean', onLeftOut: 'function' },
   'refuse',
 );
-const PURGE_OPTIONS = new OptionReader<object>('purge', {}, 'refuse');
+const PURGE_OPTIONS = new OptionReader<RemovalOptions>('purge', { force: 'boolean', onLeftOut: 'function' }, 'refuse');
 // biome-ignore format: the options share lines.
 const PUSH_OPTIONS = new OptionReader<PushOptions>('push', {
   url: 'value', secret: 'value', rotateSecret: 'boolean', rotationMs: 'number', headers: 'record', concurrency: 'number',
@@ -134,11 +135,13 @@ export class Group {
 
   /**
    * Discards the messages that the group has not settled, or those of one tenant or key, except dead letters. Resolves
-   * to their number.
+   * to their number. It leaves out the workflows with `undosPending`, unless `force` is set.
    */
+  purge(filter: PurgeFilter | undefined, options: RemovalOptions | undefined): Promise<number>;
+  /** Discards the messages that the group has not settled, or those of one tenant or key, with the default options. */
   purge(filter?: PurgeFilter): Promise<number>;
-  async purge(filter?: PurgeFilter, misplaced?: object): Promise<number> {
-    PURGE_OPTIONS.read(withoutIndex(misplaced, this.#session));
+  async purge(filter?: PurgeFilter, options?: RemovalOptions): Promise<number> {
+    const { force, onLeftOut } = PURGE_OPTIONS.read(withoutIndex(options, this.#session));
     // A tenant without its object, or a filter whose variable is unset by mistake, must not discard all messages.
     const fields = ['tenant', 'key'] as const;
     const is_filter = typeof filter === 'object' && filter !== null;
@@ -152,8 +155,10 @@ export class Group {
       throw argumentError(`the filter of a purge needs a tenant or a key as a string, not ${describeValue(filter)}`);
     }
     // JSON would leave out inherited fields, and the purge would then discard everything.
-    const options = { body: is_filter ? { ...filter, ...texts } : undefined, changeOf: this.#queue };
-    return (await this.#session.request<{ count: number }>('POST', `${this.#path}/purge`, options)).count;
+    const selection = is_filter ? { ...filter, ...texts } : undefined;
+    const request = { body: force ? { ...selection, force } : selection, changeOf: this.#queue };
+    const reply = await namingForce(this.#session.request<CountJson>('POST', `${this.#path}/purge`, request));
+    return reportLeftOut(reply, { action: 'purge', queue: this.#queue, session: this.#session }, onLeftOut);
   }
 
   /** Reads the tenants that have the most messages in the group, largest backlog first. `limit` is at most 1,000. */
@@ -168,20 +173,22 @@ export class Group {
 
   /**
    * Delivers again the messages that became ready at or after `since`, and resolves to their number. In a queue with
-   * `stableKeys`, it takes their dead letters in this group, and workflows keep their signals.
+   * `stableKeys`, it takes their dead letters in this group, and workflows keep their signals. Without `newKeys`, it leaves
+   * out the workflows that have had a step with an undo, unless they are acknowledged.
    */
   async replay(since: Date | number, options?: ReplayOptions): Promise<number> {
-    const { onlySkipped, newKeys } = REPLAY_OPTIONS.read(withoutIndex(options, this.#session));
+    const { onlySkipped, newKeys, onLeftOut } = REPLAY_OPTIONS.read(withoutIndex(options, this.#session));
     const body = {
       since: formatInstant('since', since, this.#session),
       only_skipped: onlySkipped || undefined,
       new_keys: newKeys || undefined,
     };
-    const reply = this.#session.request<{ count: number }>('POST', `${this.#path}/replay`, {
+    const reply = this.#session.request<CountJson>('POST', `${this.#path}/replay`, {
       body,
       changeOf: this.#queue,
     });
-    return (await namingUpgrade('newKeys', 'new_keys', reply, 8)).count;
+    const counts = await namingUpgrade('newKeys', 'new_keys', reply, 8);
+    return reportLeftOut(counts, { action: 'replay', queue: this.#queue, session: this.#session }, onLeftOut);
   }
 
   /**

@@ -19,6 +19,7 @@ import { type FollowOptions, followMessage } from './follow.js';
 import { Group } from './group.js';
 import { type KindHandler, MessageKind } from './kind.js';
 import { type KindRoute, KindRouter, UNKNOWN_KIND_MS, type WorkKindsOptions } from './kind_router.js';
+import { type CancelOptions, type CountJson, namingForce, type RemovalOptions, reportLeftOut } from './left_out.js';
 import {
   type DeadLetterOptions,
   type ListedMessage,
@@ -164,7 +165,12 @@ const REDRIVE_OPTIONS = new OptionReader<RedriveOptions & { group?: unknown }>(
   },
   'refuse',
 );
-const DROP_OPTIONS = new OptionReader<{ group?: unknown }>('dropDeadLetters', { group: 'value' }, 'refuse');
+const DROP_OPTIONS = new OptionReader<RemovalOptions & { group?: unknown }>(
+  'dropDeadLetters',
+  { group: 'value', force: 'boolean', onLeftOut: 'function' },
+  'refuse',
+);
+const CANCEL_OPTIONS = new OptionReader<CancelOptions>('cancel', { force: 'boolean' });
 
 /**
  * A queue whose handlers get bodies of type `Body`. Senders pass an `Input`, which differs only if a schema transforms.
@@ -383,7 +389,8 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
   /**
    * Ends a waiting or dead message as `aborted`. For a running one it fires `message.signal`, and the handler
    * decides: an ack still counts, and any other end gives `aborted` without a retry. Resolves to the status afterwards.
-   * A workflow whose worker has `onAbort: 'throw'` is woken instead, so that it can clean up.
+   * A workflow whose worker has `onAbort: 'throw'` is woken instead, so that it can clean up. One with
+   * `undosPending` runs its undos first, and `tooLate` says that a final step has begun.
    */
   async abort(message: string | DedupSelector, options: AbortOptions = {}): Promise<AbortResult<Body, Result>> {
     const read = ABORT_OPTIONS.read(options, this.#session);
@@ -391,8 +398,15 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
     const path = pathOf(this.name, 'messages', id, 'abort');
     // The server refuses an unknown option. A misspelt `group` must not abort the message in all groups.
     const request = { body: { group, ...read }, repeatable: true };
-    const json: FoundJson & { abort_applied?: boolean } = await this.#session.request('POST', path, request);
-    return Object.assign(await this.#toStatus(json), { abortApplied: json.abort_applied });
+    const json: FoundJson & { abort_applied?: boolean; too_late?: boolean } = await this.#session.request(
+      'POST',
+      path,
+      request,
+    );
+    return Object.assign(await this.#toStatus(json), {
+      abortApplied: json.abort_applied,
+      ...(json.too_late && { tooLate: true }),
+    });
   }
 
   /**
@@ -474,15 +488,24 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
     return this.#list('messages', readListing('peek', options));
   }
 
-  /** Deletes a message for all groups, in any state, and leaves no status. To stop a job, use `abort`. */
+  /**
+   * Deletes a message for all groups, in any state, and leaves no status. To stop a job, use `abort`. For a workflow with
+   * `undosPending`, it rejects with `undos_pending` unless `force` is set.
+   */
+  cancel(id: string, options: CancelOptions | undefined): Promise<void>;
+  /** Deletes a message for all groups, unless it is a workflow with `undosPending`. To stop a job, use `abort`. */
   cancel(id: string): Promise<void>;
-  async cancel(id: string, misplaced?: unknown): Promise<void> {
-    const groups = groupIn(misplaced) ? (await this.info()).groups : [];
-    if (groups.length > 1 && groups.some(({ name }) => name === groupIn(misplaced))) {
+  async cancel(id: string, options?: CancelOptions): Promise<void> {
+    // Released programs pass objects of their own here, so no other name is checked.
+    const { force } = CANCEL_OPTIONS.read({ force: options?.force }, this.#session);
+    const groups = groupIn(options) ? (await this.info()).groups : [];
+    if (groups.length > 1 && groups.some(({ name }) => name === groupIn(options))) {
       throw argumentError('cancel deletes a message for all groups: use abort for one group');
     }
     const path = pathOf(this.name, 'messages', await requireId(this.#session, id));
-    await this.#session.request('DELETE', path, { repeatable: true });
+    await namingForce(
+      this.#session.request('DELETE', path, { repeatable: true, ...(force && { query: { force: 'true' } }) }),
+    );
   }
 
   /** Lists the dead letters of one group, or by default of all groups. */
@@ -504,15 +527,22 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
       ...(fromStep !== undefined && { from_step: fromStep }),
       ...(newKeys && { new_keys: newKeys }),
     };
-    const count = namingUpgrade('newKeys', 'new_keys', this.#removeDeadLetters('redrive', selection, fields), 8);
-    return fromStep === undefined ? count : namingUpgrade('fromStep', 'from_step', count);
+    const reply = namingUpgrade('newKeys', 'new_keys', this.#removeDeadLetters('redrive', selection, fields), 8);
+    return (await (fromStep === undefined ? reply : namingUpgrade('fromStep', 'from_step', reply))).count;
   }
 
-  /** Deletes dead letters, and unblocks their keys. Resolves to their number. */
+  /**
+   * Deletes dead letters, and unblocks their keys. Resolves to their number. Unless `force` is set, it leaves out the
+   * workflows with `undosPending`, and rejects with `undos_pending` if that is the only id.
+   */
+  dropDeadLetters(selection: DeadLetterSelection, options: RemovalOptions | undefined): Promise<number>;
+  /** Deletes dead letters, except the workflows with `undosPending`, and unblocks their keys. Resolves to their number. */
   dropDeadLetters(selection: DeadLetterSelection): Promise<number>;
-  async dropDeadLetters(selection: DeadLetterSelection, misplaced?: object): Promise<number> {
-    const group = groupIn(DROP_OPTIONS.read(withoutIndex(misplaced, this.#session)));
-    return this.#removeDeadLetters('drop', selection, { group });
+  async dropDeadLetters(selection: DeadLetterSelection, options?: RemovalOptions): Promise<number> {
+    const read = DROP_OPTIONS.read(withoutIndex(options, this.#session));
+    const fields = { group: groupIn(read), force: read.force || undefined };
+    const reply = await namingForce(this.#removeDeadLetters('drop', selection, fields));
+    return reportLeftOut(reply, { action: 'drop', queue: this.name, session: this.#session }, read.onLeftOut);
   }
 
   /**
@@ -613,10 +643,10 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
     }
   }
 
-  async #removeDeadLetters(action: string, selection: DeadLetterSelection, fields: object): Promise<number> {
+  async #removeDeadLetters(action: string, selection: DeadLetterSelection, fields: object): Promise<CountJson> {
     const body = { ...fields, ...SELECTION_OPTIONS.read(selection) };
     const path = `${this.#path}/dead-letters/${action}`;
-    return (await this.#session.request<{ count: number }>('POST', path, { body, changeOf: this.name })).count;
+    return this.#session.request('POST', path, { body, changeOf: this.name });
   }
 }
 shareClass(Queue, 'Queue');

@@ -35,6 +35,8 @@ export interface AbortResult<Body = unknown, Result = unknown> extends MessageSt
    * report it.
    */
   readonly abortApplied?: boolean | undefined;
+  /** Set if the abort has changed nothing, because the workflow has begun a step with `final`. */
+  readonly tooLate?: boolean | undefined;
 }
 
 /** A message that a group has finished with, and its status in that group. */
@@ -59,7 +61,8 @@ export interface AbortOptions {
   /** A text of up to 1 KiB, which the message's status keeps. */
   readonly reason?: string | undefined;
   /**
-   * Ends a waiting workflow at once, even if its worker has `onAbort: 'throw'` or its clean-up has begun.
+   * Ends a waiting workflow at once, even if its worker has `onAbort: 'throw'` or its clean-up has begun. It skips the
+   * undos, and also applies after a step with `final` has begun.
    * @default false
    */
   readonly force?: boolean | undefined;
@@ -168,6 +171,7 @@ export function toGroupStatus<Result>(json: StatusJson): GroupStatus<Result> {
     ...(progress !== undefined && { progress: parseOrKeep(progress) }),
     ...(parent !== undefined && { parent }),
     ...toWorkflowDetails(json),
+    ...toUndoDetails(json),
     ...toResult<Result>(json),
   };
 }
@@ -196,6 +200,19 @@ function toWorkflowDetails(json: StatusJson): StatusDetails {
     ...(children !== undefined && { children }),
     ...(dead_children !== undefined && { deadChildren: dead_children }),
     ...(replaced_children !== undefined && { replacedChildren: replaced_children }),
+  };
+}
+
+function toUndoDetails(json: StatusJson): StatusDetails {
+  const { undos_pending, pending_undos, undone, undone_steps, undoing, abort_too_late, version } = json;
+  return {
+    ...(undos_pending !== undefined && { undosPending: undos_pending }),
+    ...(pending_undos !== undefined && { pendingUndos: pending_undos }),
+    ...(undone !== undefined && { undone }),
+    ...(undone_steps !== undefined && { undoneSteps: undone_steps }),
+    ...(undoing === true && { undoing }),
+    ...(abort_too_late === true && { abortTooLate: true }),
+    ...(version !== undefined && { version }),
   };
 }
 

@@ -98,6 +98,20 @@ export interface StatusDetails {
   readonly deadChildren?: number;
   /** The number of children that a redrive has replaced, and that must end before the workflow runs. */
   readonly replacedChildren?: number;
+  /** The number of steps that an abort would undo. Only a workflow with undos has it. */
+  readonly undosPending?: number;
+  /** The names of those steps. Listings lack them. */
+  readonly pendingUndos?: readonly string[];
+  /** The number of steps that have been undone. */
+  readonly undone?: number;
+  /** The names of those steps. Listings lack them. */
+  readonly undoneSteps?: readonly string[];
+  /** Set once a workflow has begun its undos. It starts no action until they are over. */
+  readonly undoing?: boolean;
+  /** Set if an abort would change nothing, because a step with `final` has begun. */
+  readonly abortTooLate?: boolean;
+  /** The `version` of the worker under which the workflow, or its last `continueAsNew`, began. */
+  readonly version?: number;
   /** The end of the delay, the backoff, the lease, the hold or a workflow's wait. */
   readonly dueAt?: Date;
   /** The last five failed attempts, oldest first. */

@@ -70,6 +70,13 @@ export interface StatusJson
   readonly replaced_by?: string;
   readonly dead_children?: number;
   readonly replaced_children?: number;
+  readonly undos_pending?: number;
+  readonly pending_undos?: readonly string[];
+  readonly undone?: number;
+  readonly undone_steps?: readonly string[];
+  readonly undoing?: boolean;
+  readonly abort_too_late?: boolean;
+  readonly version?: number;
   readonly started_at?: string;
   readonly finished_at?: string;
   readonly waiting_for?: GroupStatus['waitingFor'];

@@ -15,6 +15,7 @@ import {
   unblockingCommands,
 } from '../dead_letter_hints.js';
 import { type KindOptions, kindOption } from '../kinds.js';
+import { type ForceOptions, forceNote, forceOption, noteLeftOut } from '../left_out.js';
 import {
   addPaging,
   bodyPreview,
@@ -38,7 +39,7 @@ const EXPLAINED_KEYS_MAX = 3;
 
 const REASON_HELP = 'Select only the dead letters whose last error contains this text.';
 
-interface Selection extends ClientOptions, ConfirmOptions {
+interface Selection extends ClientOptions, ConfirmOptions, ForceOptions {
   readonly group?: string;
   readonly all?: boolean;
   readonly reason?: string;
@@ -114,15 +115,18 @@ export function register(program: Command): void {
 
   addSelecting('drop', {
     summary: 'Delete dead letters.',
-    details: 'Under --strict-order, the later messages of their keys then run without them.',
+    details: `Under --strict-order, the later messages of their keys then run without them.
+      It leaves out the workflows with undos pending.`,
     examples: ['phxqueue dead-letters drop emails "$id"', 'phxqueue dead-letters drop orders --group billing --all'],
   })
+    .addOption(forceOption())
     .addOption(yesOption())
     .action(async (queue: string, ids: string[], options: Selection) => {
       checkSelection(ids, options);
       const owner = options.group === undefined ? queue : `the group ${options.group} of ${queue}`;
       const filter = options.reason === undefined ? '' : ` whose error contains "${options.reason}"`;
-      if (ids.length === 0) await confirm(options, `Delete all dead letters of ${owner}${filter}?`);
+      if (ids.length === 0)
+        await confirm(options, `Delete all dead letters of ${owner}${filter}?${forceNote(options)}`);
       await apply(queue, 'drop', ids, options);
     });
 }
@@ -193,13 +197,14 @@ async function apply(
   options: Selection,
 ): Promise<void> {
   const path = queuePath(queue, 'dead-letters', action);
-  const { group, reason, fromStep: from_step, newKeys: new_keys } = options;
+  const { group, reason, fromStep: from_step, newKeys: new_keys, force } = options;
   const all = ids.length === 0;
   const selections: object[] = all ? [{ all }] : [];
   for (let start = 0; start < ids.length; start += BATCH_MESSAGES_MAX) {
     selections.push({ ids: ids.slice(start, start + BATCH_MESSAGES_MAX) });
   }
   let count = 0;
+  let left_out = 0;
   let warnings: string[] = [];
   const done = (): string => `${action === 'drop' ? 'Dropped' : 'Redrove'} ${formatCount(count, 'dead letter')}`;
   await withApi(options, async (api) => {
@@ -210,9 +215,11 @@ async function apply(
       ]);
     await withElapsedTime('Waiting for the server', async () => {
       for (const selection of selections) {
-        const body = { group, reason, from_step, new_keys, ...selection };
+        const body = { group, reason, from_step, new_keys, force, ...selection };
         const request = { body, changeOf: queue, waitMs: all ? ALL_MS_MAX : 0 };
-        count += (await api.request<{ count: number }>('POST', path, request)).count;
+        const reply = await api.request<{ count: number; left_out?: number }>('POST', path, request);
+        count += reply.count;
+        left_out += reply.left_out ?? 0;
       }
     }).catch((error: unknown) => {
       if (count > 0) printError(`${done()} before the error.`);
@@ -222,10 +229,13 @@ async function apply(
     if (action === 'drop') noteDeadLetterQueue(places, options);
     noteCursorGroups(places, options);
   });
-  if (count === 0 && !all) throw new Error('none of these ids is a dead letter; see "phxqueue dead-letters list"');
-  printResult(options, { count }, () => print(`${done()}.`));
+  if (count + left_out === 0 && !all)
+    throw new Error('none of these ids is a dead letter; see "phxqueue dead-letters list"');
+  printResult(options, left_out === 0 ? { count } : { count, left_out }, () => print(`${done()}.`));
+  noteLeftOut(left_out, 'drop');
   for (const warning of warnings) printWarning(warning);
   const given = new Set(ids).size;
-  if (count < given)
-    printWarning(`${given - count} of the ${given} ids selected no dead letter; see "phxqueue dead-letters list"`);
+  const missing = given - count - left_out;
+  if (missing > 0)
+    printWarning(`${missing} of the ${given} ids selected no dead letter; see "phxqueue dead-letters list"`);
 }

@@ -12,6 +12,7 @@ import { clusterTime } from '../cluster_time.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
 import { addFilterOptions, type FilterOptions, givenFilter } from '../kinds.js';
+import { type ForceOptions, forceNote, forceOption, noteLeftOut } from '../left_out.js';
 import { noteMissingTenant } from '../messages.js';
 import { print, printable, printError, printResult, printTable, printWarning, withElapsedTime } from '../output.js';
 import { addSettings, GROUP_CHANGES, GROUP_SETTINGS, givenSettings } from '../settings.js';
@@ -151,6 +152,7 @@ export function register(program: Command): void {
     summary: 'Deliver earlier messages to a group again.',
     details: `The replay reaches back as far as the queue has kept its history. Workflows start again, even finished ones.
       With --stable-keys on the queue, they keep their signals, and the replay takes the dead letters that it covers.
+      Without --new-keys, it leaves out the workflows with undos that have not succeeded.
       ${INBOX_EFFECT}`,
     examples: [
       'phxqueue group replay orders billing --since 2h',
@@ -183,6 +185,7 @@ export function register(program: Command): void {
         changeOf: queue,
       });
       printResult(options, reply, () => print(`Replaying ${formatCount(reply.count, 'message')} to ${group}.`));
+      noteLeftOut(reply.left_out, 'replay');
       if (!options.json && !options.onlySkipped && !options.newKeys && reply.count > 0)
         printError(stable_keys ? STABLE_REPLAY_EFFECTS : REPLAY_EFFECTS);
       if (Date.parse(history_since) > Date.parse(since))
@@ -193,30 +196,33 @@ export function register(program: Command): void {
 
   add('purge', {
     summary: "Discard a group's messages, except its dead letters.",
-    details: 'Other groups keep theirs. Messages that are not due yet are discarded too.',
+    details: `Other groups keep theirs. Messages that are not due yet are discarded too.
+      It leaves out the workflows with undos pending.`,
     examples: ['phxqueue group purge orders billing', 'phxqueue group purge orders billing --tenant acme'],
   })
     .option('--tenant <name>', 'Discard only the messages of this tenant.')
     .option('--key <key>', 'Discard only the messages with this key. Without --tenant, among those that have none.')
+    .addOption(forceOption())
     .addOption(yesOption())
     .action(
       async (
         queue: string,
         group: string,
-        options: ClientOptions & ConfirmOptions & { tenant?: string; key?: string },
+        options: ClientOptions & ConfirmOptions & ForceOptions & { tenant?: string; key?: string },
       ) => {
-        const { tenant, key } = options;
+        const { tenant, key, force } = options;
         const which = `${tenant === undefined ? '' : ` of the tenant ${tenant}`}${key === undefined ? '' : ` with the key ${key}`}`;
         await confirm(
           options,
-          `Discard the messages${which} ${which === '' ? 'of' : 'in'} the group ${group} of ${queue}?`,
+          `Discard the messages${which} ${which === '' ? 'of' : 'in'} the group ${group} of ${queue}?${forceNote(options)}`,
         );
         const reply = await post(options, queuePath(queue, 'groups', group, 'purge'), {
-          body: which === '' ? undefined : { tenant, key },
+          body: which === '' && !force ? undefined : { tenant, key, force },
           changeOf: queue,
         });
         printResult(options, reply, () => print(`Discarded ${formatCount(reply.count, 'message')} of ${group}.`));
-        if (reply.count === 0 && !options.json) noteMissingTenant(options);
+        noteLeftOut(reply.left_out, 'purge');
+        if (reply.count === 0 && !reply.left_out && !options.json) noteMissingTenant(options);
       },
     );
 
@@ -250,7 +256,11 @@ export function register(program: Command): void {
   addPushCommands(parent);
 }
 
-function post(options: ClientOptions, path: string, request: RequestOptions): Promise<{ count: number }> {
+function post(
+  options: ClientOptions,
+  path: string,
+  request: RequestOptions,
+): Promise<{ count: number; left_out?: number }> {
   return withApi(options, (api) => withElapsedTime('Waiting for the server', () => api.request('POST', path, request)));
 }
 

@@ -3,14 +3,16 @@ import { type Command, InvalidArgumentError, Option } from 'commander';
 import { UsageError } from '../../../common/options/command_line.js';
 import { HISTORY_LOST, withoutStack } from '../../../common/text/error_text.js';
 import { describeSignalReply, type SignalReply } from '../../../common/text/step_text.js';
+import { describePendingUndos } from '../../../common/text/undo_text.js';
 import { type Api, POLL_MS, pollMsUntil, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
 import { unblockingCommands } from '../dead_letter_hints.js';
 import { followStatus } from '../follow.js';
 import { dedupIdOf, type KindOptions, kindOption } from '../kinds.js';
+import { type ForceOptions, forceNote, forceOption } from '../left_out.js';
 import { type MessageWithStatus, type Progress, preview, printMessage } from '../messages.js';
-import { print, printError, printResult, printWarning, write } from '../output.js';
+import { print, printable, printError, printResult, printWarning, write } from '../output.js';
 import { parseDurationOption, parseTime } from '../values.js';
 
 interface Selection extends ClientOptions, KindOptions {
@@ -136,19 +138,22 @@ export function register(program: Command): void {
   add('abort', {
     summary: 'End a waiting or dead message, or ask the handler of a running one to stop.',
     details: `A running handler decides: its ack still counts, and any other end is not retried.
-      A workflow whose worker catches aborts cleans up first. Once it is aborted, so are its unfinished children, and theirs.`,
+      A workflow runs its undos first, or cleans up if its worker catches aborts. Once it is aborted, so are its unfinished
+      children, and theirs. An abort is too late for a workflow that has begun a final step.`,
     examples: ['phxqueue message abort exports "$id" --reason "the customer left"'],
   })
     .option('--group <group>', 'Abort the message in this group instead of in all.')
     .option('--reason <text>', "A text that the message's status keeps.")
-    .option('--force', "Do not wait for a workflow's clean-up.")
+    .option('--force', "Skip a workflow's undos and clean-up, and end it even after a final step has begun.")
     .action(abort);
 
   add('cancel', {
     summary: 'Delete a message for all groups, in any state.',
-    details: 'It leaves no status, and a handler that is running may still do its work. `abort` asks it to stop.',
+    details: `It leaves no status, and a handler that is running may still do its work. \`abort\` asks it to stop.
+      It refuses a workflow with undos pending.`,
     examples: ['phxqueue message cancel refunds "$id" --yes'],
   })
+    .addOption(forceOption())
     .addOption(yesOption())
     .action(cancel);
 }
@@ -286,7 +291,7 @@ async function abort(queue: string, id: string | undefined, options: AbortOption
   const { group, reason, force } = options;
   const request = { body: { group, reason, force }, repeatable: true };
   const message = await withApi(options, async (api) =>
-    api.request<MessageWithStatus & { abort_applied?: boolean }>(
+    api.request<MessageWithStatus & { abort_applied?: boolean; too_late?: boolean }>(
       'POST',
       `${await pathOf(api, queue, id, options)}/abort`,
       request,
@@ -296,6 +301,10 @@ async function abort(queue: string, id: string | undefined, options: AbortOption
   printResult(options, message, () => {
     for (const status of selected) print(`${status.group || 'no group'}: ${describeAbort(status)}`);
   });
+  if (message.too_late) {
+    printWarning('the abort is too late, because the workflow has begun a final step: nothing will be undone');
+    return;
+  }
   const scope = group === undefined ? '' : ` --group ${group}`;
   if (selected.some((each) => each.reason === HISTORY_LOST)) {
     printWarning('the message may have run before the restore, so it is now the dead letter history_lost');
@@ -323,17 +332,25 @@ async function abort(queue: string, id: string | undefined, options: AbortOption
   }
 }
 
-function describeAbort({ outcome, state, abort_requested }: Progress): string {
+function describeAbort(status: Progress): string {
+  const { outcome, state, abort_requested, abort_too_late } = status;
+  if (abort_too_late && !abort_requested && outcome !== 'acknowledged' && outcome !== 'aborted') return 'too late';
+  const undos = describePendingUndos(status);
+  if (outcome === undefined && undos !== undefined) return printable(`the workflow first undoes ${undos}`);
   if (outcome === undefined && state === 'in_flight') return 'its handler is asked to stop';
   if (outcome === undefined && abort_requested) return 'the workflow cleans up first; --force ends it at once';
   return (outcome ?? state).replace('_', ' ');
 }
 
-function cancel(queue: string, id: string | undefined, options: Selection & ConfirmOptions): Promise<void> {
+function cancel(
+  queue: string,
+  id: string | undefined,
+  options: Selection & ConfirmOptions & ForceOptions,
+): Promise<void> {
   return withApi(options, async (api) => {
     const path = await pathOf(api, queue, id, options);
-    await confirm(options, `Delete the message from all groups of ${queue}?`);
-    await api.request('DELETE', path, { changeOf: queue });
+    await confirm(options, `Delete the message from all groups of ${queue}?${forceNote(options)}`);
+    await api.request('DELETE', path, { query: { force: options.force && 'true' }, changeOf: queue });
     printResult(options, { deleted: true }, () => print('Deleted the message.'));
   });
 }

@@ -1,0 +1,48 @@
+"""The calls that leave out workflows because of their undos: drops, purges and replays."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import TYPE_CHECKING, Literal
+
+from ._errors import argument_error, logger, needing_level
+from ._json import Json, to_json
+
+if TYPE_CHECKING:
+    from ._session import Session
+
+OnLeftOut = Callable[[int], object]
+
+_WARNINGS = {
+    "drop": "drop_dead_letters has left out %d workflows with undos pending: abort them, or pass force=True",
+    "purge": "purge has left out %d workflows with undos pending: abort them, or pass force=True",
+    "replay": "replay has left out %d workflows with undos that have not succeeded: redrive the dead ones",
+}
+
+
+def change_messages(
+    session: Session,
+    action: Literal["drop", "purge", "replay"],
+    body: Json,
+    *,
+    below: str,
+    change_of: str,
+    on_left_out: OnLeftOut | None,
+) -> Future[int]:
+    """Makes a change at most once, and returns its count. The request's path is `below`, followed by the action."""
+    if not (on_left_out is None or callable(on_left_out)):
+        raise argument_error(f"on_left_out must be a function, not {on_left_out!r}")
+    content = to_json(body)
+
+    async def change() -> int:
+        with needing_level(8, next((name for name in ("force", "new_keys") if name in body), None)):
+            reply = await session.transport.request("POST", f"{below}/{action}", content, change_of=change_of)
+        if left_out := reply.get("left_out"):
+            if on_left_out is None:
+                logger.warning(_WARNINGS[action], left_out)
+            else:
+                on_left_out(left_out)
+        return int(reply["count"])
+
+    return session.call(change)

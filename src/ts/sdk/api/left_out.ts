@@ -1,0 +1,50 @@
+/** The options and the replies of the calls that leave out workflows because of their undos. */
+import type { Session } from '../session/session.js';
+import { namingUpgrade } from '../workflows/errors.js';
+
+/** Options of `Queue.cancel`. */
+export interface CancelOptions {
+  /**
+   * Also removes a workflow that has `undosPending`. Its undos never run, so the effects of its steps stay.
+   * @default false
+   */
+  readonly force?: boolean | undefined;
+}
+
+/** Options of `Group.purge` and `Queue.dropDeadLetters`. */
+export interface RemovalOptions extends CancelOptions {
+  /**
+   * Is called with the number of workflows that the call has left out because of their undos, unless that is 0.
+   * @default logs a warning
+   */
+  readonly onLeftOut?: ((count: number) => void) | undefined;
+}
+
+/** The reply to a drop, a purge or a replay. */
+export interface CountJson {
+  readonly count: number;
+  readonly left_out?: number;
+}
+
+const WARNINGS = {
+  drop: 'dropDeadLetters has left out workflows with undos pending: abort them, or pass force',
+  purge: 'purge has left out workflows with undos pending: abort them, or pass force',
+  replay: 'replay has left out workflows with undos that have not succeeded: redrive the dead ones',
+} as const;
+
+/** Awaits the reply to a request that may have `force`, which an older node refuses. */
+export function namingForce<Reply>(reply: Promise<Reply>): Promise<Reply> {
+  return namingUpgrade('force', 'force', reply, 8);
+}
+
+/** Returns the count of a reply, after telling the caller of any workflows that were left out. */
+export function reportLeftOut(
+  { count, left_out }: CountJson,
+  call: { readonly action: keyof typeof WARNINGS; readonly queue: string; readonly session: Session },
+  onLeftOut: RemovalOptions['onLeftOut'],
+): number {
+  if (!left_out) return count;
+  if (onLeftOut === undefined) call.session.logger.warn({ queue: call.queue, left_out }, WARNINGS[call.action]);
+  else onLeftOut(left_out);
+  return count;
+}
