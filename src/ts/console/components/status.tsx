@@ -46,8 +46,13 @@ const BLOCKING: Wording = [
 ];
 
 /** The label, the colour and the explanation of a status. Only an acknowledged message is green. */
-export function wordingOf({ state, outcome, waiting_for, abort_requested, blocks_key }: MessageStatus): Wording {
+export function wordingOf(status: MessageStatus): Wording {
+  const { state, outcome, waiting_for, abort_requested, blocks_key, undoing, undos_pending } = status;
   if (blocks_key) return BLOCKING;
+  if (outcome === undefined && (undoing || (abort_requested && undos_pending)))
+    return ['Undoing', 'warning', 'The workflow starts no further action, and undoes its steps in reverse order.'];
+  if (undoing && state === 'dead')
+    return ['Dead', 'bad', 'The workflow has failed during its undos. A redrive continues them.'];
   if (abort_requested && state === 'in_flight')
     return ['Aborting', 'warning', 'The handler is asked to stop. Its ack would still count.'];
   if (abort_requested && outcome === undefined)
@@ -83,5 +88,5 @@ export function presentError({
 
 /** Whether the status of one message shows that its handler uses steps. */
 export function isWorkflow(status: MessageStatus): boolean {
-  return (status.step_count ?? status.generation ?? currentStep(status)) !== undefined;
+  return (status.step_count ?? status.generation ?? status.undos_pending ?? currentStep(status)) !== undefined;
 }

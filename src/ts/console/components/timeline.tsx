@@ -2,11 +2,12 @@
 import { type ComponentChildren, Fragment, type JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import { describeStep, describeStepError } from '../../common/text/step_text.js';
+import { describePendingUndos, stepTitle, stepUndoneBy, undoNoteOf } from '../../common/text/undo_text.js';
 import { formatElapsed } from '../../common/time/duration.js';
 import type { MessageStatus } from '../api_types.js';
 import { formatJson } from '../body_format.js';
 import { parseError, plural } from '../format.js';
-import type { Tone } from './feedback.js';
+import { Badge, type Tone } from './feedback.js';
 import { Time, TimeFromNow } from './message_cells.js';
 import { isWorkflow, presentError, wordingOf } from './status.js';
 
@@ -49,7 +50,7 @@ export function Timeline({ sent_at, status }: { sent_at: string; status: Message
         .slice(hidden)
         .map((event) =>
           'kind' in event ? (
-            <RecordedStep key={event.name} step={event} />
+            <RecordedStep key={event.name} step={event} status={status} />
           ) : (
             <FailedAttempt key={`${event.attempt} ${event.at}`} failure={event} is_overcome={has_recovered} />
           ),
@@ -89,15 +90,24 @@ function FailedAttempt(props: {
   );
 }
 
-function RecordedStep({ step }: { step: NonNullable<MessageStatus['steps']>[number] }): JSX.Element {
+function RecordedStep(props: {
+  step: NonNullable<MessageStatus['steps']>[number];
+  status: MessageStatus;
+}): JSX.Element {
+  const { step, status } = props;
+  const note = undoNoteOf(step.name, status);
+  const is_undo = stepUndoneBy(step.name) !== undefined;
   const { text, value = '', has_failed } = describeStep(step);
   return (
     <Step
-      tone={has_failed ? 'warning' : 'info'}
-      title={step.name}
+      tone={has_failed || is_undo ? 'warning' : note === 'undone' ? 'neutral' : 'info'}
+      title={stepTitle(step.name)}
       detail={
         <>
-          <Time instant={step.at} /> · {text}
+          <Time instant={step.at} /> · {text}{' '}
+          {note && (
+            <Badge tone={note === 'undone' ? 'warning' : 'info'}>{note === 'undone' ? 'Undone' : 'Undo pending'}</Badge>
+          )}
         </>
       }
     >
@@ -147,6 +157,7 @@ function Present({ sent_at, status }: { sent_at: string; status: MessageStatus }
       {carried !== undefined && (
         <Value label="Carried value" text={carried} is_folded={carried.length > INLINE_CHARACTERS_MAX} />
       )}
+      <Undos status={status} />
       <RetriesAndSignals status={status} />
       {isAborted(status) && reason && <div class="reason neutral">{reason}</div>}
       {finished_at !== undefined && (
@@ -170,13 +181,30 @@ function Present({ sent_at, status }: { sent_at: string; status: MessageStatus }
   );
 }
 
+/** What has been undone, and what an abort would do. The lists also have the steps that have begun and not finished. */
+function Undos({ status }: { status: MessageStatus }): JSX.Element | null {
+  const { undoing, abort_requested, undone_steps, abort_too_late, outcome, version } = status;
+  const pending = describePendingUndos(status);
+  const undone = undone_steps?.join(', ') || undefined;
+  const is_too_late = abort_too_late && outcome !== 'acknowledged' && outcome !== 'aborted';
+  if (!(pending || undone || is_too_late || version)) return null;
+  return (
+    <p>
+      {version ? `The workflow began under version ${version}.` : null}
+      <Named before="It has undone" name={undone} />
+      <Named before={undoing || abort_requested ? 'It has yet to undo' : 'An abort would undo'} name={pending} />
+      {is_too_late && ' An abort is too late, because a final step has begun.'}
+    </p>
+  );
+}
+
 /** A sentence that ends with a name, if there is one. */
 function Named({ before, name }: { before: string; name: string | undefined }): JSX.Element | null {
   if (name === undefined) return null;
   return (
     <>
       {' '}
-      {before} <code>{name}</code>.
+      {before} <code>{stepTitle(name)}</code>.
     </>
   );
 }
@@ -188,7 +216,7 @@ function RetriesAndSignals({ status }: { status: MessageStatus }): JSX.Element {
       {retries.map(({ name, attempts, due_at, error }) => (
         <Fragment key={name}>
           <p>
-            The step <code>{name}</code> has had {plural(attempts, 'failed attempt')}.
+            The step <code>{stepTitle(name)}</code> has had {plural(attempts, 'failed attempt')}.
             {outcome === undefined && (
               <>
                 {' '}

@@ -1,12 +1,14 @@
 /** The buttons that redrive or drop dead letters. */
 import type { JSX } from 'preact';
-import { queuePath, request } from '../api.js';
+import { stepUndoneBy } from '../../common/text/undo_text.js';
+import { queuePath, RequestError, request } from '../api.js';
 import type { ListedMessage, MessageStatus, Queue } from '../api_types.js';
-import { DialogButton, FormDialog } from '../components/dialog.js';
+import { DialogButton, FormDialog, type FormDialogProps } from '../components/dialog.js';
 import { act } from '../components/feedback.js';
 import { Choice, Field, type FieldReader } from '../components/fields.js';
 import { formatNumber, plural } from '../format.js';
 import { may } from '../session.js';
+import { type Counts, Force, forceIn, withLeftOut } from './left_out.js';
 import { NewKeys, newKeysIn } from './new_keys.js';
 
 /** A message can be dead in several groups, so a dead letter is named by both. */
@@ -50,8 +52,8 @@ export function DeadLetterActions(props: {
   const is_selection = kind === 'selection';
   const count = formatNumber(letters.length);
   const suffix = { single: '', batch: ` ${count}`, selection: ` ${count} selected`, blocker: ' the dead letter' }[kind];
-  const run = async (action: 'redrive' | 'drop'): Promise<string> => {
-    const result = await apply(queue, action, selections);
+  const run = async <Result,>(change: Promise<Result>): Promise<Result> => {
+    const result = await change;
     onDone?.(letters);
     return result;
   };
@@ -60,12 +62,16 @@ export function DeadLetterActions(props: {
       queue={queue}
       what={plural(letters.length, 'dead letter')}
       may_block={letters.some(({ blocks_key }) => blocks_key)}
-      submit={() => run('drop')}
+      submit={(field) => run(dropSelected(queue, selections, field))}
     />
   );
   return (
     <div class="actions">
-      <button type="button" class={is_selection ? 'primary' : 'small'} onClick={act(() => run('redrive'))}>
+      <button
+        type="button"
+        class={is_selection ? 'primary' : 'small'}
+        onClick={act(() => run(redriveSelected(queue, selections)))}
+      >
         Redrive{suffix}
       </button>
       {can_drop && (
@@ -79,12 +85,13 @@ export function DeadLetterActions(props: {
 
 /** The button that redrives a workflow from one of its recorded steps. It shows nothing if there are none. */
 export function RedriveFromStep(props: { queue: string; id: string; status: MessageStatus }): JSX.Element | null {
-  const { group, steps = [] } = props.status;
+  const { group } = props.status;
+  const steps = props.status.steps?.filter(({ name }) => stepUndoneBy(name) === undefined) ?? [];
   if (steps.length === 0) return null;
   // An object would sort the names that are numbers.
   const choices = Object.fromEntries(steps.toReversed().map(({ name }) => [`:${name}`, name]));
   const submit = (field: FieldReader): Promise<string> =>
-    apply(props.queue, 'redrive', [{ group, ids: [props.id], from_step: field('step').slice(1) }]);
+    redriveSelected(props.queue, [{ group, ids: [props.id], from_step: field('step').slice(1) }]);
   const dialog = (
     <FormDialog title="Redrive from a step" verb="Redrive" submit={submit}>
       <p>
@@ -92,6 +99,7 @@ export function RedriveFromStep(props: { queue: string; id: string; status: Mess
         succeeded get new idempotency keys, so their side effects happen again. A spawn sends new children, once its
         unfinished and dead ones have been aborted.
       </p>
+      {Boolean(props.status.undos_pending) && <p>It first undoes those of these steps that have an undo.</p>}
       <Choice label="Step" name="step" choices={choices} />
     </FormDialog>
   );
@@ -108,7 +116,7 @@ export function RedriveWithNewKeys({
   id,
   group,
 }: { queue: string } & Pick<Letter, 'id' | 'group'>): JSX.Element {
-  const submit = (): Promise<string> => apply(queue, 'redrive', [{ group, ids: [id], new_keys: true }]);
+  const submit = (): Promise<string> => redriveSelected(queue, [{ group, ids: [id], new_keys: true }]);
   const dialog = (
     <FormDialog title="Redrive with new keys" verb="Redrive" submit={submit}>
       <p>
@@ -141,7 +149,7 @@ export function AllActions(props: {
   const what = `all ${reason === undefined ? '' : 'matching '}dead letters of ${owner}`;
   const scope = reason !== undefined && <p>This applies to every dead letter whose last error contains “{reason}”.</p>;
   const submit = (field: FieldReader): Promise<string> =>
-    apply(queue, 'redrive', [
+    redriveSelected(queue, [
       { ...filter, all: true, from_step: field('from_step') || undefined, new_keys: newKeysIn(field) },
     ]);
   const redrive = (
@@ -163,7 +171,7 @@ export function AllActions(props: {
     </FormDialog>
   );
   const drop = (
-    <Drop queue={queue} what={what} may_block={may_block} submit={() => apply(queue, 'drop', selections)}>
+    <Drop queue={queue} what={what} may_block={may_block} submit={(field) => dropSelected(queue, selections, field)}>
       {scope}
     </Drop>
   );
@@ -180,7 +188,7 @@ function Drop(props: {
   queue: string;
   what: string;
   may_block: boolean;
-  submit: () => Promise<string>;
+  submit: FormDialogProps['submit'];
   children?: JSX.Element | false;
 }): JSX.Element {
   return (
@@ -188,14 +196,41 @@ function Drop(props: {
       <p>A dropped dead letter is deleted, and cannot be redriven.</p>
       {props.may_block && <p>The messages that wait behind a dropped dead letter run without it.</p>}
       {props.children}
+      <Force />
     </FormDialog>
   );
 }
 
-async function apply(queue: string, action: 'redrive' | 'drop', selections: readonly Selection[]): Promise<string> {
-  let total = 0;
+async function redriveSelected(queue: string, selections: readonly Selection[]): Promise<string> {
+  return `Redrove ${plural((await apply(queue, 'redrive', selections)).count, 'dead letter')}.`;
+}
+
+async function dropSelected(
+  queue: string,
+  selections: readonly Selection[],
+  field: FieldReader,
+): Promise<string | JSX.Element> {
+  const counts = await apply(queue, 'drop', selections, forceIn(field));
+  return withLeftOut(`Dropped ${plural(counts.count, 'dead letter')}.`, counts, 'drop');
+}
+
+async function apply(
+  queue: string,
+  action: 'redrive' | 'drop',
+  selections: readonly Selection[],
+  force?: true,
+): Promise<Counts> {
+  const total = { count: 0, left_out: 0 };
   for (const selection of selections) {
-    total += (await request<{ count: number }>('POST', queuePath(queue, 'dead-letters', action), selection)).count;
+    try {
+      const reply = await request<Counts>('POST', queuePath(queue, 'dead-letters', action), { ...selection, force });
+      total.count += reply.count;
+      total.left_out += reply.left_out ?? 0;
+    } catch (error) {
+      // The server refuses the drop of a single id, but the letters of other groups must still be dropped.
+      if (!(error instanceof RequestError && error.code === 'undos_pending')) throw error;
+      total.left_out += 1;
+    }
   }
-  return `${action === 'drop' ? 'Dropped' : 'Redrove'} ${plural(total, 'dead letter')}.`;
+  return total;
 }

@@ -9,6 +9,7 @@ import { act } from '../components/feedback.js';
 import { Field, type FieldReader, TimeField } from '../components/fields.js';
 import { plural } from '../format.js';
 import { go, linkTo } from '../router.js';
+import { type Counts, Force, forceIn, withLeftOut } from './left_out.js';
 import { NewKeys, newKeysIn } from './new_keys.js';
 
 /** The time that the replay dialog proposes lies this far back. */
@@ -62,10 +63,10 @@ export function GroupActions({
 }
 
 function Replay({ queue, group: { name }, stable_keys }: ReplayProps): JSX.Element {
-  const submit = async (field: FieldReader): Promise<string> => {
+  const submit = async (field: FieldReader): Promise<string | JSX.Element> => {
     const body = { since: new Date(field('since')).toISOString(), new_keys: newKeysIn(field) };
-    const { count } = await request<{ count: number }>('POST', queuePath(queue, 'groups', name, 'replay'), body);
-    return `Replayed ${plural(count, 'message')}.`;
+    const reply = await request<Counts>('POST', queuePath(queue, 'groups', name, 'replay'), body);
+    return withLeftOut(`Replayed ${plural(reply.count, 'message')}.`, reply, 'replay');
   };
 
   return (
@@ -88,10 +89,11 @@ function Replay({ queue, group: { name }, stable_keys }: ReplayProps): JSX.Eleme
 
 /** The dialog that purges a group. With `tenant`, it cannot reach the messages of any other tenant. */
 export function Purge({ queue, group, tenant }: { queue: string; group: string; tenant?: string }): JSX.Element {
-  const submit = async (field: FieldReader): Promise<string> => {
+  const submit = async (field: FieldReader): Promise<string | JSX.Element> => {
     const only = { tenant: tenant ?? (field('tenant') || undefined), key: field('key') || undefined };
-    const { count } = await request<{ count: number }>('POST', queuePath(queue, 'groups', group, 'purge'), only);
-    return `Purged ${plural(count, 'message')}.`;
+    const body = { ...only, force: forceIn(field) };
+    const reply = await request<Counts>('POST', queuePath(queue, 'groups', group, 'purge'), body);
+    return withLeftOut(`Purged ${plural(reply.count, 'message')}.`, reply, 'purge');
   };
   const title = `Purge ${tenant === undefined ? '' : `the tenant ${tenant} in `}the group ${group}`;
   return (
@@ -109,6 +111,7 @@ export function Purge({ queue, group, tenant }: { queue: string; group: string; 
           hint={tenant === undefined ? 'If its messages have a tenant, name it too.' : ''}
         />
       </div>
+      <Force />
     </FormDialog>
   );
 }

@@ -2,11 +2,12 @@
 
 import { Fragment, type JSX } from 'preact';
 import { HISTORY_LOST } from '../../common/text/error_text.js';
-import { queuePath, RequestError, request } from '../api.js';
+import { describePendingUndos } from '../../common/text/undo_text.js';
+import { queuePath, RequestError, request, withQuery } from '../api.js';
 import type { Message, MessageStatus, Queue } from '../api_types.js';
 import { clusterNow } from '../change_stamp.js';
 import { DialogButton, FormDialog } from '../components/dialog.js';
-import { act, Loaded } from '../components/feedback.js';
+import { act, Loaded, Notice } from '../components/feedback.js';
 import { Choice, Field, type FieldReader, TimeField } from '../components/fields.js';
 import { Card, type Fact, Facts } from '../components/layout.js';
 import { MessageBody } from '../components/message_body.js';
@@ -20,6 +21,7 @@ import { go, linkTo } from '../router.js';
 import { may, mayReadSome } from '../session.js';
 import { BlockerNotice } from './blocked_keys.js';
 import { DeadLetterActions, mayRedrive, RedriveFromStep, RedriveWithNewKeys } from './dead_letter_actions.js';
+import { Force, forceIn } from './left_out.js';
 import { Children, SendSignal } from './workflow.js';
 
 /** The view of a message. It polls, so the user can watch a redriven message being handled. */
@@ -218,7 +220,11 @@ function isAbortable(status: MessageStatus): boolean {
 function AbortMessage(props: { queue: string; id: string; groups: readonly MessageStatus[] }): JSX.Element {
   const submit = async (field: FieldReader): Promise<string> => {
     const body = { reason: field('reason') || undefined, force: field('clean_up') === 'skip' || undefined };
-    const { groups } = await request<FoundMessage>('POST', queuePath(props.queue, 'messages', props.id, 'abort'), body);
+    const path = queuePath(props.queue, 'messages', props.id, 'abort');
+    const { groups, too_late } = await request<FoundMessage & { too_late?: boolean }>('POST', path, body);
+    if (too_late) throw new Error('The abort is too late, because the workflow has begun a final step.');
+    if (groups.some(({ undos_pending, outcome }) => undos_pending && outcome === undefined))
+      return 'The workflow runs its undos, and then ends.';
     if (groups.some(({ abort_requested, outcome }) => abort_requested && outcome === undefined))
       return 'Asked the handler to stop.';
     if (groups.some(({ reason }) => reason === HISTORY_LOST))
@@ -235,13 +241,17 @@ function AbortMessage(props: { queue: string; id: string; groups: readonly Messa
       {props.groups.some(({ children }) => children) && (
         <p>Aborting the message also aborts its unfinished children, and theirs.</p>
       )}
+      {props.groups.some(({ abort_too_late }) => abort_too_late) && (
+        <Notice tone="warning">The workflow has begun a final step, so only a forced abort ends it.</Notice>
+      )}
+      <PendingUndos groups={props.groups} />
       {props.groups.some(isWorkflow) && (
         <Choice
           label="Clean-up"
           name="clean_up"
           choices={{
-            run: 'Let the workflow clean up, if it catches aborts',
-            skip: 'Force the abort, without a clean-up',
+            run: 'Let the workflow run its undos, or clean up if it catches aborts',
+            skip: 'Force the abort, without undos or a clean-up',
           }}
         />
       )}
@@ -250,10 +260,24 @@ function AbortMessage(props: { queue: string; id: string; groups: readonly Messa
   );
 }
 
+function PendingUndos({ groups }: { groups: readonly MessageStatus[] }): JSX.Element {
+  return (
+    <>
+      {groups
+        .filter(({ undos_pending }) => undos_pending)
+        .map((status) => (
+          <p key={status.group}>
+            In the group {status.group}, an abort undoes <code>{describePendingUndos(status)}</code>.
+          </p>
+        ))}
+    </>
+  );
+}
+
 function DeleteMessage(props: { queue: string; id: string; groups: readonly MessageStatus[] }): JSX.Element {
   const { queue, id, groups } = props;
-  const submit = async (): Promise<string> => {
-    await request('DELETE', queuePath(queue, 'messages', id));
+  const submit = async (field: FieldReader): Promise<string> => {
+    await request('DELETE', withQuery(queuePath(queue, 'messages', id), { force: forceIn(field) }));
     go(linkTo(queuePath(queue, 'messages')), { replace: true });
     return 'Deleted the message.';
   };
@@ -261,6 +285,8 @@ function DeleteMessage(props: { queue: string; id: string; groups: readonly Mess
     <FormDialog title="Delete the message" verb="Delete" confirm_name={queue} submit={submit}>
       <p>This removes the message for all groups. A worker that already holds it may still handle it.</p>
       {groups.some(({ blocks_key }) => blocks_key) && <p>The messages that wait behind it run without it.</p>}
+      <PendingUndos groups={groups} />
+      {groups.some(({ undos_pending }) => undos_pending) && <Force />}
     </FormDialog>
   );
 }

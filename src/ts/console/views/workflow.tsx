@@ -99,7 +99,8 @@ export function Children(props: { queue: string; id: string; status: MessageStat
   );
 }
 
-function ChildBadge({ child: { outcome, dead } }: { child: Child }): JSX.Element {
+function ChildBadge({ child: { outcome, dead, refused } }: { child: Child }): JSX.Element {
+  if (refused) return <Badge tone="bad">Refused</Badge>;
   if (dead) return <Badge tone="bad">Dead letter</Badge>;
   if (outcome === undefined) return <Badge tone="info">Unfinished</Badge>;
   if (outcome === 'lost') return <Badge tone="bad">Lost</Badge>;

@@ -1,0 +1,55 @@
+"""Drops, cancels, purges and replays leave out workflows because of their undos."""
+
+from datetime import datetime, timezone
+
+import pytest
+from support import reply_with
+
+from phxqueue import PhxQueueError
+
+UNKNOWN_FIELD = {"code": "invalid_argument", "field": "force", "detail": "is not a known field"}
+
+
+@pytest.fixture
+def charge(queue):
+    """Returns a function that sends an order, and begins a step with an undo."""
+    queue.update(stable_keys=True)
+
+    def post(path, **body):
+        return queue._client._session.request("POST", f"{queue._path}/{path}", body).result()
+
+    def charge(*, dead=False):
+        queue.send("order")
+        [message] = post("receive", stable_keys=True, wait_ms=20_000, lease_ms=3_600_000)["messages"]
+        post("steps", receipt=message["receipt"], generation=0, begin={"name": "charge", "action_key": "key"})
+        if dead:
+            post("nack", receipts=[message["receipt"]], dead=True)
+        return message["id"]
+
+    return charge
+
+
+def test_a_call_reports_what_it_has_left_out_and_force_removes_it(queue, charge, caplog):
+    _, cancelled, _ = charge(), charge(), charge(dead=True)
+    group, reported = queue.group(), []
+    assert group.purge(on_left_out=reported.append) == 0
+    assert queue.drop_dead_letters(all=True, on_left_out=reported.append) == 0
+    assert group.replay(datetime(2000, 1, 1, tzinfo=timezone.utc), on_left_out=reported.append) == 0
+    assert reported == [2, 1, 3]
+    group.purge()
+    with pytest.raises(PhxQueueError) as raised:
+        queue.cancel(cancelled)
+    assert raised.value.code == "undos_pending"
+    queue.cancel(cancelled, force=True)
+    assert (group.purge(force=True), queue.drop_dead_letters(all=True, force=True)) == (1, 1)
+    queue._client.close()
+    assert [text for text in caplog.messages if "left out" in text] == [
+        "purge has left out 2 workflows with undos pending: abort them, or pass force=True"
+    ]
+
+
+def test_force_fails_on_a_node_that_does_not_know_it(queue, intercept):
+    bodies = intercept("/purge", lambda *_: reply_with(400, json=UNKNOWN_FIELD))
+    with pytest.raises(PhxQueueError) as raised:
+        queue.group().purge(force=True)
+    assert (raised.value.code, bodies) == ("upgrade_required", [{"force": True}])
