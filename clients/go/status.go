@@ -26,7 +26,7 @@ type Status struct {
 	Progress string `json:"progress"`
 	// AbortRequested is set while the handler of an aborted message runs.
 	AbortRequested bool `json:"abort_requested"`
-	// AbortTooLate is set if an abort would change nothing, because a workflow has begun a final step.
+	// AbortTooLate is set if an abort would change nothing, for example because a workflow has begun a final step.
 	AbortTooLate bool `json:"abort_too_late"`
 	// UndosPending is the number of a workflow's steps that an abort would undo.
 	UndosPending int `json:"undos_pending"`

@@ -7,7 +7,7 @@ from support import reply_with
 
 from phxqueue import PhxQueueError
 
-UNKNOWN_FIELD = {"code": "invalid_argument", "field": "force", "detail": "is not a known field"}
+UNKNOWN_FIELD = {"code": "invalid_argument", "field": "force", "detail": "is not a known field", "retryable": False}
 
 
 @pytest.fixture

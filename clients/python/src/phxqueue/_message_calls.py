@@ -179,7 +179,7 @@ class KindOrQueue(QueueRef[Body]):
         A workflow whose worker has `on_abort="throw"` cleans up first, unless `force` is set. The result's
         `abort_applied` is false if the message had already finished, or has moved to the `dead_letter_queue`.
         A workflow with `undos_pending` runs its undos first, unless `force` is set. The result has `too_late` if the
-        abort has changed nothing, because a final step has begun.
+        abort has changed nothing, for example because a final step has begun.
         """
         session, target = self._client._session, self._locate(id, dedup_id, key, tenant)
         fields = given_fields(group=group, reason=as_reason(reason))

@@ -280,7 +280,9 @@ function undoFields(status: Progress): [string, string | undefined][] {
 
 function describeAbortState({ abort_requested, abort_too_late, outcome }: Progress): string | undefined {
   if (abort_requested) return 'requested';
-  return abort_too_late && outcome !== 'acknowledged' ? 'too late, because a final step has begun' : undefined;
+  return abort_too_late && outcome !== 'acknowledged'
+    ? 'too late, for example because a final step has begun'
+    : undefined;
 }
 
 /** Which dead letter blocks the key of the message with this id, and how to unblock it. */

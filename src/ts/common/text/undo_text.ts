@@ -1,7 +1,7 @@
 /** Puts the undos of workflows into words, for the command line and the console. */
 
 /** Begins the name of the journal entry of an undo. The name of its step follows. */
-const UNDO_PREFIX = 'phxqueue:undo:';
+export const UNDO_PREFIX = 'phxqueue:undo:';
 
 /** The fields of a status that concern undos, as the HTTP API returns them. */
 export interface UndoStatus {

@@ -193,7 +193,7 @@ function Undos({ status }: { status: MessageStatus }): JSX.Element | null {
       {version ? `The workflow began under version ${version}.` : null}
       <Named before="It has undone" name={undone} />
       <Named before={undoing || abort_requested ? 'It has yet to undo' : 'An abort would undo'} name={pending} />
-      {is_too_late && ' An abort is too late, because a final step has begun.'}
+      {is_too_late && ' An abort is too late, for example because a final step has begun.'}
     </p>
   );
 }

@@ -222,7 +222,7 @@ function AbortMessage(props: { queue: string; id: string; groups: readonly Messa
     const body = { reason: field('reason') || undefined, force: field('clean_up') === 'skip' || undefined };
     const path = queuePath(props.queue, 'messages', props.id, 'abort');
     const { groups, too_late } = await request<FoundMessage & { too_late?: boolean }>('POST', path, body);
-    if (too_late) throw new Error('The abort is too late, because the workflow has begun a final step.');
+    if (too_late) throw new Error('The abort is too late, for example because the workflow has begun a final step.');
     if (groups.some(({ undos_pending, outcome }) => undos_pending && outcome === undefined))
       return 'The workflow runs its undos, and then ends.';
     if (groups.some(({ abort_requested, outcome }) => abort_requested && outcome === undefined))
@@ -242,7 +242,7 @@ function AbortMessage(props: { queue: string; id: string; groups: readonly Messa
         <p>Aborting the message also aborts its unfinished children, and theirs.</p>
       )}
       {props.groups.some(({ abort_too_late }) => abort_too_late) && (
-        <Notice tone="warning">The workflow has begun a final step, so only a forced abort ends it.</Notice>
+        <Notice tone="warning">The workflow cannot be undone any more, so only a forced abort ends it.</Notice>
       )}
       <PendingUndos groups={props.groups} />
       {props.groups.some(isWorkflow) && (

@@ -1,4 +1,5 @@
 /** The names and numbers of workflows that stores and their clients share. */
+import { UNDO_PREFIX } from '../../common/text/undo_text.js';
 import type { JournalEntry } from '../messages.js';
 import { checkArgument, QueueError } from './errors.js';
 import { checkKey, STEP_VALUE_BYTES_MAX, UNREAD_SIGNALS_MAX } from './limits.js';
@@ -21,8 +22,7 @@ export const STEP_KINDS = Object.keys(EntryKind) as readonly (keyof typeof Entry
  */
 export const AfterFailure = { continue: 0, retry: 1, end: 2, refused: 3 } as const;
 
-/** The undo of a step is recorded under this prefix and the step's name. */
-export const UNDO_PREFIX = 'phxqueue:undo:';
+export { UNDO_PREFIX };
 
 /** Maximum number of steps in a journal that have an undo or are final. Replicas apply this limit. */
 export const DECLARED_STEPS_MAX = 3_000;

@@ -35,7 +35,7 @@ export interface AbortResult<Body = unknown, Result = unknown> extends MessageSt
    * report it.
    */
   readonly abortApplied?: boolean | undefined;
-  /** Set if the abort has changed nothing, because the workflow has begun a step with `final`. */
+  /** Set if the abort has changed nothing, for example because the workflow has begun a step with `final`. */
   readonly tooLate?: boolean | undefined;
 }
 

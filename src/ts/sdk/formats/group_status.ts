@@ -108,9 +108,9 @@ export interface StatusDetails {
   readonly undoneSteps?: readonly string[];
   /** Set once a workflow has begun its undos. It starts no action until they are over. */
   readonly undoing?: boolean;
-  /** Set if an abort would change nothing, because a step with `final` has begun. */
+  /** Set if an abort would change nothing, for example because a step with `final` has begun. */
   readonly abortTooLate?: boolean;
-  /** The `version` of the worker under which the workflow, or its last `continueAsNew`, began. */
+  /** The `version` of the worker under which the workflow, or its last `continueAsNew`, began. It is absent for 0. */
   readonly version?: number;
   /** The end of the delay, the backoff, the lease, the hold or a workflow's wait. */
   readonly dueAt?: Date;

@@ -1,8 +1,6 @@
 /** Drops, cancels, purges, replays, the expiry and the `dead_letter_queue` leave out workflows because of their undos. */
 import test, { type ExecutionContext } from 'ava';
-import { parseMessageId } from '../../../../src/ts/protocol/queues/ids.js';
 import { INSTANCE_STEPS_MAX } from '../../../../src/ts/store/named/replicated/leases/limits.js';
-import { markUndos } from '../../../../src/ts/store/named/replicated/leases/undos/undo_marks.js';
 import {
   type DeadLetterRemoval,
   removeDeadLetters,
@@ -19,8 +17,7 @@ type Options = CallOptions & UndoOptions;
 
 async function startOrders(t: ExecutionContext, settings: NewQueueSettings = {}) {
   const world = await startWorkflows(t, { stable_keys: true, ...settings });
-  const { client, run, store, begin, clock } = world;
-  const queue = await run(client.catalog.getQueue('orders'));
+  const { client, run, begin, clock } = world;
   /** Resolves to the count of a change, and to the number of workflows that it has left out. */
   const counted = async (change: (options: Options) => Promise<number>, options: Options = {}) => {
     let left_out = 0;
@@ -29,19 +26,16 @@ async function startOrders(t: ExecutionContext, settings: NewQueueSettings = {})
     };
     return [await run(change({ onLeftOut, ...options })), left_out];
   };
-  type Order = Awaited<ReturnType<typeof begin>>;
-  const charge = async (order: Order): Promise<Order> => {
-    await order.record('charge');
-    const partition = store.partition('orders');
-    const id = parseMessageId(queue, order.id)?.id ?? 0;
-    markUndos(partition, partition.group(1), id, { has_open_undos: true, blocks_replay: true });
-    return order;
-  };
   return {
     ...world,
-    charge,
     /** Sends an order, and runs a step with an undo. */
-    charged: async (fields?: OutgoingMessage) => charge(await begin(fields)),
+    async charged(fields?: OutgoingMessage) {
+      const order = await begin(fields);
+      const start = { receipt: order.receipt, begin: { name: 'charge', action_key: 'key' } };
+      await run(client.workflows.record('orders', start));
+      await order.record('charge');
+      return order;
+    },
     /** Begins a change that a test can repeat. */
     newChange: () => ({
       change: {
@@ -227,4 +221,32 @@ test('a replay keeps the order of a key around a workflow that it leaves out', a
   t.deepEqual(await poll(), []);
   await again.ack();
   t.deepEqual(idsOf(await poll()), [last.id]);
+});
+
+test('a workflow whose final step has succeeded has no open undos, but a replay still leaves it out', async (t) => {
+  const { charged, client, run, purge, replay } = await startOrders(t);
+  const order = await charged();
+  await run(client.workflows.record('orders', { receipt: order.receipt, begin: { name: 'ship', final: true } }));
+  t.deepEqual(await purge(), [0, 1]);
+  await order.record('ship');
+  t.deepEqual(await purge(), [1, 0]);
+  t.deepEqual(await replay(), [0, 1]);
+});
+
+test('an abort redrives a dead letter with open undos at once, although the queue has a dead_letter_queue', async (t) => {
+  const { charged, client, run, clock, next } = await startOrders(t, { dead_letter_queue: 'parts' });
+  const order = await charged();
+  await order.nack({ dead: true });
+  await clock.advance(5_000);
+  t.true((await run(client.status.abort('orders', order.id, {}))).abort_applied);
+  t.is((await next()).id, order.id);
+});
+
+test('the marks of a workflow are freed with its message', async (t) => {
+  const { charged, purge, clock, store } = await startOrders(t, { history_ms: 60_000 });
+  await (await charged()).ack();
+  await charged({ delay_ms: 1_000 });
+  await purge({ force: true });
+  await clock.advance(HOUR_MS);
+  t.is(store.partition('orders').group(1).undo_marks?.state_bytes, 0);
 });

@@ -27,7 +27,7 @@ browserTest('the timeline shows what an abort would undo, what has been undone, 
   await tab.sees(/^Undone$/);
   t.deepEqual(await tab.audit(), []);
   await tab.visit(`queues/orders/messages/${shipped.id}`);
-  await tab.sees('An abort is too late, because a final step has begun.');
+  await tab.sees('An abort is too late, for example because a final step has begun.');
   await tab.press('Abort');
   await tab.submit('Abort');
   await tab.sees('The abort is too late');

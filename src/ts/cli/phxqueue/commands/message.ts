@@ -302,7 +302,9 @@ async function abort(queue: string, id: string | undefined, options: AbortOption
     for (const status of selected) print(`${status.group || 'no group'}: ${describeAbort(status)}`);
   });
   if (message.too_late) {
-    printWarning('the abort is too late, because the workflow has begun a final step: nothing will be undone');
+    printWarning(
+      'the abort is too late, for example because the workflow has begun a final step: nothing will be undone',
+    );
     return;
   }
   const scope = group === undefined ? '' : ` --group ${group}`;

@@ -3,16 +3,16 @@
  * (`start_records.ts`). After an abort or a refusal (`refusals.ts`), the server lists the steps to undo, and
  * `undo_run.ts` runs the functions that `collector.ts` has got from the handler. This file reads the two options.
  */
+
 import { AsyncResource } from 'node:async_hooks';
 import { asBoolean, asRecord } from '../../../common/options/option_values.js';
 import { describeValue } from '../../../common/text/describe.js';
+import { UNDO_PREFIX } from '../../../common/text/undo_text.js';
 import { KEY_BYTES_MAX } from '../../base/limits.js';
 import type { Call } from '../call.js';
 import { mistake } from '../errors.js';
 import type { RunOptions, UndoContext } from '../run_options.js';
 
-/** The undo of a step is recorded as a step with this prefix before the name. */
-const UNDO_PREFIX = 'phxqueue:undo:';
 const NAME_BYTES_MAX = KEY_BYTES_MAX - UNDO_PREFIX.length;
 
 /** What the options of a declared step say about its undo. */
