@@ -1,6 +1,6 @@
 /**
- * `npm run bench -- workflows`: workflows of five steps beside DBOS, and a fan-in beside BullMQ. The systems take turns,
- * and each figure is the median of the rounds after a first one that warms up.
+ * `npm run bench -- workflows`: workflows of five steps with and without undos and beside DBOS, and a fan-in beside BullMQ.
+ * The systems take turns, and each figure is the median of the rounds after a first one that warms up.
  */
 import { findProgram, POSTGRES } from '../harness/postgres.js';
 import { assert } from '../src/ts/errors.js';
@@ -10,10 +10,28 @@ import { atLeast, endProgress, fixed, printTable, printTarget, progress, whole }
 import { readOptions } from './common/report.js';
 import { median } from './storage/medians.js';
 import { bullmq, dbos, installPeers, phxqueue, STEPS, type Starter, type System } from './workflows/systems.js';
+import { variant } from './workflows/variants.js';
 
-/** Measures one workload. The peer is the last of the systems that offer it. */
-async function compare(all: readonly System[], workload: 'steps' | 'fan-in', options: Options): Promise<void> {
+/** The least ratio between the rates of the first system and the last one. */
+interface Goal {
+  readonly name: string;
+  readonly ratio: number;
+}
+
+const PEER_GOAL = { name: 'one node has twice the rate of the peer', ratio: 2 };
+const UNDO_GOAL = { name: 'steps with undos keep 0.8 of the rate', ratio: 0.8 };
+/** The rounds of one checkout differ by a few per cent. */
+const CHECKOUT_GOAL = { name: 'steps without undos keep the rate of the other checkout', ratio: 0.95 };
+
+/** Measures one workload. The ratios compare with the last of the systems that offer it. */
+async function compare(
+  all: readonly System[],
+  workload: 'steps' | 'fan-in',
+  goal: Goal,
+  options: Options,
+): Promise<void> {
   const systems = all.filter((each) => each[workload] !== undefined);
+  if (systems.length === 0) return;
   const [value, unit] = workload === 'steps' ? [STEPS.length, 'workflows/s'] : [1, 'children/s'];
   const count = Math.ceil(options.number('items') / value);
   const rates = systems.map((): number[] => []);
@@ -33,25 +51,37 @@ async function compare(all: readonly System[], workload: 'steps' | 'fan-in', opt
     [workload, unit, 'ratio'],
     systems.map(({ name }, at) => [name, whole(medians[at] ?? 0), fixed(ratios[at], 2)]),
   );
-  printTarget(atLeast('one node has twice the rate of the peer', 2, [{ where: workload, value: ratios[0] ?? 0 }]));
+  printTarget(atLeast(goal.name, goal.ratio, [{ where: workload, value: ratios[0] ?? 0 }]));
 }
 
-async function startAndCompare([start, ...others]: Starter[], started: System[], options: Options): Promise<void> {
-  if (start !== undefined) return start((system) => startAndCompare(others, [...started, system], options));
-  for (const workload of ['steps', 'fan-in'] as const) await compare(started, workload, options);
+async function startAndCompare(
+  [start, ...others]: Starter[],
+  goal: Goal,
+  options: Options,
+  started: System[] = [],
+): Promise<void> {
+  if (start !== undefined) return start((system) => startAndCompare(others, goal, options, [...started, system]));
+  for (const workload of ['steps', 'fan-in'] as const) await compare(started, workload, goal, options);
 }
 
 const options = readOptions({
   subject: 'workflows',
   about: 'Runs --items steps and then --items children in each round, with --window handlers at once.',
-  options: { items: '10000', window: '100', rounds: '3' },
+  options: { items: '10000', window: '100', rounds: '3', only: 'undos,peers', checkout: '' },
+  parts: ['undos', 'checkout', 'peers'],
 });
-if (options !== null) {
+if (options?.runs('undos')) await startAndCompare([variant({ has_undos: true }), variant({})], UNDO_GOAL, options);
+if (options?.runs('checkout')) {
+  const checkout = options.text('checkout');
+  if (checkout === null) throw new Error('the part checkout needs --checkout DIR');
+  await startAndCompare([variant({}), variant({ checkout })], CHECKOUT_GOAL, options);
+}
+if (options?.runs('peers')) {
   if (POSTGRES === undefined || findProgram('redis-server') === undefined) {
     throw new Error('this benchmark needs two servers: apt-get install postgresql redis-server');
   }
   await withFolder(async (folder) => {
     installPeers(folder);
-    await startAndCompare([phxqueue(1), phxqueue(3), dbos(folder), bullmq(folder)], [], options);
+    await startAndCompare([phxqueue(1), phxqueue(3), dbos(folder), bullmq(folder)], PEER_GOAL, options);
   });
 }

@@ -8,7 +8,7 @@ import { createInterface } from 'node:readline';
 import { freePorts } from '../../harness/free_ports.js';
 import { PostgresServer } from '../../harness/postgres.js';
 import { ServeCluster } from '../../harness/serve_cluster.js';
-import { connect } from '../../src/ts/index.js';
+import { connect, type Queue, type RunOptions } from '../../src/ts/index.js';
 import { withCleanup } from '../common/cleanup.js';
 
 const PACKAGES = { dbos: '@dbos-inc/dbos-sdk@5.3.0', bullmq: 'bullmq@6.9.0', ioredis: 'ioredis@6.2.0' };
@@ -44,21 +44,7 @@ export function phxqueue(nodes: number): Starter {
         const client = await connect(cluster.urls);
         const newQueue = () => client.createQueue<number>(randomUUID(), { keepResults: true });
         const [flows, parents, children] = [await newQueue(), await newQueue(), await newQueue()];
-        const steps: Run = async (count, concurrency) => {
-          const ended = new EventEmitter().setMaxListeners(0);
-          const worker = flows.work(
-            async ({ body, step }) => {
-              const sum = await sumOfSteps((name) => step.run(name, () => 1));
-              ended.emit(String(body), sum);
-              return sum;
-            },
-            { concurrency },
-          );
-          const call = async (at: number): Promise<number> =>
-            (await Promise.all([once(ended, String(at)), flows.send(at)]))[0][0];
-          // Closing waits for the last acks.
-          return sumOfCalls(count, concurrency, call).finally(() => worker.close());
-        };
+        const steps = stepsOn(flows);
         const fanIn: Run = async (count, concurrency) => {
           const parent = parents.work(async ({ step }) => {
             await step.spawn(
@@ -80,6 +66,25 @@ export function phxqueue(nodes: number): Starter {
         );
       },
     );
+  };
+}
+
+/** Runs workflows of five steps in a queue. Each step gets `options`. */
+export function stepsOn(flows: Queue<number>, options?: RunOptions): Run {
+  return async (count, concurrency) => {
+    const ended = new EventEmitter().setMaxListeners(0);
+    const worker = flows.work(
+      async ({ body, step }) => {
+        const sum = await sumOfSteps((name) => step.run(name, () => 1, options));
+        ended.emit(String(body), sum);
+        return sum;
+      },
+      { concurrency },
+    );
+    const call = async (at: number): Promise<number> =>
+      (await Promise.all([once(ended, String(at)), flows.send(at)]))[0][0];
+    // Closing waits for the last acks.
+    return sumOfCalls(count, concurrency, call).finally(() => worker.close());
   };
 }
 

@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import type { ExecutionContext } from 'ava';
 import type pg from 'pg';
-import type { Message } from '../../../src/ts/client.js';
+import type { Message, UndoContext } from '../../../src/ts/client.js';
 import { inbox, type Queryable } from '../../../src/ts/postgres.js';
 import {
   begin,
@@ -18,6 +18,7 @@ import {
   startPooler,
 } from '../../postgres/fixture.js';
 import { newName, open, range, SETTINGS } from '../../sdk/client/fixture.js';
+import { fail, openShop, refuse, TWICE } from '../../sdk/workflows/undos/shop.js';
 import { BOOKINGS, ignore, pgLibrary } from './claim_table.js';
 import { CommitBreaker, OWN_CASES, OWN_TABLES } from './own_claim_table.js';
 
@@ -55,6 +56,23 @@ export function ownClaimCases(url: string): void {
     const serializable = { isolationLevel: 'serializable' };
     const setup = { client, pool, db, breaker, serializable, doomed_args, ...pgLibrary(pool) };
     for (const [name, run] of OWN_CASES) await t.notThrowsAsync(run(setup), name);
+  });
+
+  postgresTest('an undo has a claim of its own, which a later attempt skips', async (t) => {
+    const [pool, shop] = [await installedPool(t), await openShop(t, url)];
+    await pool.query(BOOKINGS);
+    shop.work(async (message) => {
+      const book = (note: string) =>
+        inbox.claim(pool, message, (tx) => tx.query('insert into bookings values ($1)', [note]));
+      const undo = ({ attempt }: UndoContext) => book('unbooked').then(attempt === 1 ? fail : ignore);
+      await message.step.run('book', () => book('booked'), { undo, retry: TWICE });
+      refuse();
+    });
+    await shop.end();
+    await shop.redrive();
+    await shop.end();
+    const { rows } = await pool.query('select note from bookings');
+    t.is(rows.map(({ note }) => note).join(), 'booked,unbooked,booked,unbooked');
   });
 
   postgresTest('a claim in its own transaction patches neither the pool nor its client', async (t) => {

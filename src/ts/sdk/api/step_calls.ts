@@ -20,7 +20,7 @@ import {
   toStepFailure,
 } from '../workflows/errors.js';
 import type { EntryJson } from '../workflows/journal.js';
-import { runStep } from '../workflows/run_step.js';
+import { runStep, type StepRecord } from '../workflows/run_step.js';
 import { findDeclaration } from '../workflows/undos/declaration.js';
 import { checkName, decodeValue, encodeValue } from '../workflows/values.js';
 import type { WaitFields } from '../workflows/waits.js';
@@ -48,14 +48,12 @@ export function newStep(workflow: Workflow, lease: Lease): Step {
     });
   const wait = (getFields: () => WaitFields) => (call: Call) => execution.wait(call, checkingArguments(getFields));
   return {
-    run: (name, action, options) =>
-      workflow.start(
-        name,
-        'run',
-        (call) => runStep(execution, call, action, options),
-        readValue,
-        findDeclaration(options),
-      ),
+    run(name, action, options) {
+      const declaration = findDeclaration(options);
+      const defer = declaration?.undo && ((record: StepRecord) => workflow.starts.deferred.defer(record));
+      const run = (call: Call) => runStep(execution, call, action, options, defer);
+      return workflow.start(name, 'run', run, readValue, declaration);
+    },
     sleep(name, durationMs) {
       const duration_ms = asNumber(durationMs ?? Number.NaN) as number;
       const sleep = wait(() => ({ for: 'time', timeout_ms: toDuration('durationMs', duration_ms) }));

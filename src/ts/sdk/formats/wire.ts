@@ -41,8 +41,8 @@ export interface StepJson {
   readonly at: string;
   /** The failed attempts of a `retry`. */
   readonly attempts?: number;
-  /** The name of the outermost step around a nested one. */
-  readonly outer?: string;
+  /** Whether another step's action has called this one. */
+  readonly nested?: boolean;
   /** Only a `start` has the remaining fields. */
   readonly generation?: number;
   readonly continuations?: number;

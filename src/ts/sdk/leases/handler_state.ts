@@ -41,6 +41,8 @@ export class HandlerState {
   cannot_wait_in: 'inbox.once' | 'workBatch' | undefined;
   /** Gets the notices of an abort in place of the signal, in a workflow that has undos. */
   takeAbort: (() => void) | undefined;
+  /** The end of a request that records a value which the handler has got already. A settlement waits for it. */
+  deferred_record: Promise<void> | undefined;
   /** Delays the nack of a child's dead letter that is no refusal. Resolves to whether the server has learnt that. */
   before_nack: Promise<boolean> | undefined;
 

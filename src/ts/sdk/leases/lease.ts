@@ -458,6 +458,8 @@ export class Lease {
   }
 
   #send(request: SettleRequest): void {
+    const { deferred_record } = this.handler;
+    if (deferred_record !== undefined) return void deferred_record.then(this.#send.bind(this, request));
     this.#settlers[request.action].add(this.json, request.body, this.#onReply.bind(this, request));
   }
 

@@ -21,7 +21,7 @@ export class ChangedSteps {
 
   constructor(execution: Execution, lease: Lease) {
     const { journal } = execution;
-    const recorded = (lease.json.steps ?? []).filter(({ name, outer }) => !outer && journal.get(name) !== undefined);
+    const recorded = (lease.json.steps ?? []).filter(({ name, nested }) => !nested && journal.get(name) !== undefined);
     const names = [...recorded.map(({ name }) => name), ...(journal.start?.begun ?? [])];
     this.#execution = execution;
     this.#lease = lease;

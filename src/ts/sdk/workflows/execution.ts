@@ -139,6 +139,11 @@ export class Execution {
     return this.#failures.lastAttemptIn(this.actions.current) ?? this.#is_last_attempt;
   }
 
+  /** Whether just one call has no outcome yet. */
+  get has_one_call(): boolean {
+    return this.#open.size === 1;
+  }
+
   get #has_journal(): boolean {
     return this.writer.has_written || Boolean(this.#lease.json.steps?.length);
   }

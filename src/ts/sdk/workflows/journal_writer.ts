@@ -28,6 +28,7 @@ const END_TIMEOUT_MS = 3_000;
 const FRAME_KINDS: Readonly<Partial<Record<Route, number>>> = {
   steps: FrameKind.STEP,
   begin: FrameKind.STEP,
+  deferred: FrameKind.STEP,
   suspend: FrameKind.SUSPEND,
   spawn: FrameKind.SPAWN,
 };
@@ -35,10 +36,19 @@ const FRAME_KINDS: Readonly<Partial<Record<Route, number>>> = {
 const level_checks = new WeakMap<Session, Map<string, Promise<void> | 'upgraded'>>();
 
 /**
- * A route that changes a journal. `begin` is a request to `steps` with just a start record, and `options` is one to
- * `step-failures` that stores just the worker's `onAbort` and `version`.
+ * A route that changes a journal. `begin` is a request to `steps` with just a start record, and `deferred` is one with a
+ * value that the handler has got already. `options` stores just the worker's `onAbort` and `version`, at `step-failures`.
  */
-export type Route = 'steps' | 'begin' | 'step-failures' | 'options' | 'spawn' | 'suspend' | 'continue' | 'undo';
+export type Route =
+  | 'steps'
+  | 'begin'
+  | 'deferred'
+  | 'step-failures'
+  | 'options'
+  | 'spawn'
+  | 'suspend'
+  | 'continue'
+  | 'undo';
 
 /** A step that the server wants undone, with the idempotency key that its action had. */
 export interface ListedUndo {
@@ -71,7 +81,7 @@ export interface WriteListener {
 
 /** Whether a route records the outcome of an action. Giving up such a request would repeat the action. */
 export function isOutcome(route: Route): boolean {
-  return route === 'steps' || route === 'step-failures';
+  return route === 'steps' || route === 'deferred' || route === 'step-failures';
 }
 
 /** Throws if the handler has settled its message. */
@@ -183,7 +193,8 @@ export class JournalWriter {
     try {
       if (is_queued && this.#lease.abort_reason !== undefined) throw this.#lease.abort_reason;
       if (permits === REQUESTS_MAX) await endOfTurn();
-      checkNotSettled(this.#lease);
+      // A settlement waits for a deferred record.
+      if (route !== 'deferred') checkNotSettled(this.#lease);
       const fields = getFields();
       try {
         return this.#noteReply(await this.#post(route, fields));

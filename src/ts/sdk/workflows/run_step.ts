@@ -44,6 +44,13 @@ export type StepHost = Pick<
   | 'freeNamesOf'
 >;
 
+/** The fields of the request that records a step's value. */
+export interface StepRecord {
+  readonly name: string;
+  readonly value: string | undefined;
+  readonly start_index: number | undefined;
+}
+
 type Retry = Readonly<Record<keyof StepRetry, number>>;
 
 const RUN_OPTIONS = new OptionReader<RunOptions<never>>('step.run', {
@@ -62,12 +69,16 @@ const RETRY_OPTIONS = new OptionReader<StepRetry>(
 const RETRY_DEFAULTS: Retry = { maxAttempts: 5, backoffMinMs: 1_000, backoffMaxMs: 300_000 };
 const NO_OPTIONS = { retry: undefined, timeout_ms: Number.POSITIVE_INFINITY, abortable: true };
 
-/** Calls the function of a step until it succeeds or fails for the handler, and records its value. */
+/**
+ * Calls the function of a step until it succeeds or fails for the handler, and records its value. `defer` may take over
+ * that record, and then returns the reply.
+ */
 export async function runStep(
   host: StepHost,
   call: Call,
   work: (context: StepContext) => unknown,
   options: RunOptions<never> | undefined,
+  defer?: (record: StepRecord) => WriteReply | undefined,
 ): Promise<EntryJson> {
   const { name } = call;
   const { session } = host.source;
@@ -93,7 +104,7 @@ export async function runStep(
     throw retry === undefined ? failure : toStepFailure(name, failure);
   }
   const fields = { name, value: text, start_index: host.startIndexOf(call) };
-  const { value, index } = await record(host, fields, outerOf(call));
+  const { value, index } = defer?.(fields) ?? (await record(host, fields, outerOf(call)));
   return { name, kind: 'run', value, index };
 }
 

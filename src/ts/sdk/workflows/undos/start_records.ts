@@ -6,13 +6,16 @@ import { abortFailure } from '../abort.js';
 import type { Call } from '../call.js';
 import { asMistake, isMistake, isRefusedSpawn, isTooOld, StepFailedError } from '../errors.js';
 import type { Execution, Perform } from '../execution.js';
+import type { WriteReply } from '../journal_writer.js';
 import { checkDeclaration, type Declaration } from './declaration.js';
+import { DeferredRecord } from './deferred_record.js';
 import { isRefusal } from './refusals.js';
 
 /** The start records of one run. */
 export class StartRecords {
   /** Whether the server has accepted a start record since the last `continueAsNew`, and this run could undo it. */
   has_undos = false;
+  readonly deferred: DeferredRecord;
   readonly #execution: Execution;
   readonly #lease: Lease;
   /** The declared calls whose start records this run has yet to write. */
@@ -26,6 +29,7 @@ export class StartRecords {
 
   constructor(execution: Execution, lease: Lease) {
     const { start } = execution.journal;
+    this.deferred = new DeferredRecord(execution, lease);
     this.#execution = execution;
     this.#lease = lease;
     if (start?.has_undos !== true || this.#place !== undefined) return;
@@ -62,14 +66,15 @@ export class StartRecords {
     };
   }
 
-  /** Writes the start record of a call, if it needs one. It rejects if the action must not start. */
+  /** Writes the records that must precede the action of a call, if there are any. It rejects if the action must not start. */
   record(call: Call): Promise<void> | undefined {
     const declaration = this.#unrecorded.get(call);
-    return declaration && this.#recordInTurn(call, declaration);
+    if (declaration === undefined) return this.deferred.ended?.then(() => this.#execution.checkMayContinue(call));
+    return this.has_undos ? this.#write(call, declaration) : this.#writeInTurn(call, declaration);
   }
 
   /** What an abort means depends on the first request, so the others wait for it. */
-  async #recordInTurn(call: Call, declaration: Declaration): Promise<void> {
+  async #writeInTurn(call: Call, declaration: Declaration): Promise<void> {
     while (this.#first_request !== undefined) {
       await this.#first_request;
       this.#execution.checkMayContinue(call);
@@ -91,13 +96,23 @@ export class StartRecords {
     // The notice of an abort may overtake the reply.
     this.#lease.handler.takeAbort = this.#noteAbort;
     const begin = { name, action_key, final: is_final || undefined };
-    const { begun } = await execution.write('begin', { begin }).catch((error: unknown) => {
-      if (!this.has_undos) this.#passAbortsOn();
-      throw error instanceof PhxQueueError && isTooOld(error) ? asMistake(error) : error;
-    });
+    const { begun } = await (this.deferred.share(begin) ?? this.#writeAlone(call, begin));
     if (begun !== true) throw this.#stopUnbegun(call);
     this.has_undos = true;
     this.#unrecorded.delete(call);
+    // A shared request may have waited for space.
+    if (execution.writer.has_lost_slot) execution.checkMayContinue(call);
+  }
+
+  async #writeAlone(call: Call, begin: object): Promise<WriteReply> {
+    const { ended } = this.deferred;
+    if (ended !== undefined) await ended.then(() => this.#execution.checkMayContinue(call));
+    try {
+      return await this.#execution.write('begin', { begin });
+    } catch (error) {
+      if (!this.has_undos) this.#passAbortsOn();
+      throw error instanceof PhxQueueError && isTooOld(error) ? asMistake(error) : error;
+    }
   }
 
   /** Returns the error for a call that an abort has kept from beginning. */

@@ -14,6 +14,12 @@ import type { Collected, Collector } from './collector.js';
 import { undoNameOf } from './declaration.js';
 import { UndoHost } from './undo_host.js';
 
+/**
+ * The part of a list that runs before the worker asks again, which is how it learns of a forced abort. That is one undo
+ * of a usual list. A request after each of thousands would transfer the list as often.
+ */
+const LIST_FRACTION = 1 / 20;
+
 /** The error of a workflow that must be undone, although the worker cannot run the undo of a step. */
 export function missingUndoError(problem: string): PhxQueueError {
   const remedy = 'deploy a handler that declares the undo under the same name, and redrive the message';
@@ -45,7 +51,7 @@ export class UndoRun {
         const { undos = [], dead, reason = '' } = await host.leave('undo', fields);
         if (dead === true) return reason;
         if (undos.length === 0) throw new PhxQueueError('bad_reply', 'the server has listed no undo');
-        for (const listed of undos) await this.#undo(listed);
+        for (const listed of undos.slice(0, Math.ceil(undos.length * LIST_FRACTION))) await this.#undo(listed);
       }
     } catch (error) {
       if (host.isStop(error)) return undefined;

@@ -1,0 +1,91 @@
+/** The requests of steps with undos, against a scripted server that loses or refuses some. */
+import test from 'ava';
+import type { Message } from '../../../../src/ts/index.js';
+import { like } from '../../../support/like.js';
+import { type Answer, problem, type Seen } from '../../client/fake_server.js';
+import { check, handle } from '../scripted.js';
+import { fail, TWICE } from './shop.js';
+
+const UNDO = { undo: () => undefined };
+const BEGUN: Answer = { body: { begun: true } };
+const BROKEN = problem(403, 'forbidden');
+const LEVEL_7 = problem(409, 'upgrade_required', { detail: 'undos need feature level 8' });
+
+/** Accepts each start record. */
+const begin = (_: string, { body }: Seen) => (body?.begin === undefined ? undefined : BEGUN);
+const listRecords = (bodies: Seen['body'][]) => bodies.map((body) => `${body.name ?? ''}>${body.begin?.name ?? ''}`);
+
+test('the record of a small value shares its request with the next start record', async (t) => {
+  const values = { a: 1, b: 'x'.repeat(2_000), c: 3 };
+  const handler = async ({ step }: Message) => {
+    for (const [name, value] of Object.entries(values)) await step.run(name, () => value, UNDO);
+  };
+  const { bodies, calls } = await handle(t, handler, { answer: begin });
+  t.deepEqual(listRecords(bodies('steps')), ['>a', 'a>b', 'b>', '>c', 'c>']);
+  t.is(calls.at(-1), 'ack');
+});
+
+for (const [next, options] of [
+  ['plain', undefined],
+  ['declared', UNDO],
+] as const) {
+  test(`a failed record whose value the handler has got stops the run before a ${next} step`, async (t) => {
+    const seen: string[] = [];
+    const handler = async ({ step }: Message) => {
+      await step.run('a', () => 1, UNDO);
+      await step.run('b', () => seen.push('action'), options).catch(() => seen.push('catch'));
+    };
+    const { calls } = await handle(t, handler, {
+      answer: (call, seen) => (call === 'steps a' ? BROKEN : begin(call, seen)),
+    });
+    t.deepEqual([calls, seen], [['steps', 'steps a', 'nack'], []]);
+  });
+}
+
+check(
+  'a failed record whose value the handler has returned prevents the ack',
+  'steps, steps a, nack',
+  /forbidden/,
+  ({ step }) => step.run('a', () => 1, UNDO),
+  { answer: (call, seen) => (call === 'steps a' ? BROKEN : begin(call, seen)) },
+);
+
+check(
+  'a first start record that an abort refuses gives the message back, because a lost reply may have accepted it',
+  'steps, release',
+  null,
+  ({ step }) => step.run('a', fail, UNDO).catch(fail),
+  {
+    answer: (call) => (call === 'steps' ? { body: { abort_requested: true } } : undefined),
+    message: { steps: [{ name: '', kind: 'start', version: 0 }] },
+    options: { onAbort: 'throw' },
+  },
+);
+
+check(
+  'below feature level 8, a step with an undo makes a dead letter before its action',
+  'steps, dead',
+  /feature level 8/,
+  ({ step }) => step.run('a', fail, UNDO),
+  { answer: (call) => (call === 'steps' ? LEVEL_7 : undefined) },
+);
+
+check(
+  'below feature level 8, a worker with a version fails the attempt before its first action',
+  'nack',
+  /feature level 8/,
+  ({ step }) => step.run('a', fail).catch(() => undefined),
+  { answer: (call) => (call === 'end' ? LEVEL_7 : undefined), options: { version: 1 } },
+);
+
+test('a child whose report of used-up attempts may be lost does not become a dead letter', async (t) => {
+  const retry = { ...TWICE, maxAttempts: 1 };
+  const lost = problem(500, 'internal', { outcome_unknown: true });
+  for (const answer of [lost, LEVEL_7]) {
+    const { bodies } = await handle(t, ({ step }) => step.run('a', fail, { retry }), {
+      answer: (_, { body }) => (body?.exhausted ? answer : undefined),
+      message: { parent: { queue: 'orders', id: 'parent', group: 'default' } },
+    });
+    like(t, bodies('nack'), [{ dead: answer === LEVEL_7 }]);
+  }
+});

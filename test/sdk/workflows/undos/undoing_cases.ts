@@ -1,0 +1,213 @@
+/** What may happen while undos run, and the calls that cannot have them. */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import test from 'ava';
+import type { Message, RunOptions } from '../../../../src/ts/index.js';
+import { like } from '../../../support/like.js';
+import { until } from '../../../support/waiting.js';
+import { gate } from '../../client/fixture.js';
+import { fail, openShop, refuse, type Shop, TWICE } from './shop.js';
+
+/** Charges, reserves, and is refused. */
+function refusedOrder(shop: Shop, options?: RunOptions) {
+  return async ({ step }: Message): Promise<void> => {
+    await shop.run(step, 'charge', options);
+    await shop.run(step, 'reserve', options);
+    refuse();
+  };
+}
+
+/** Leaves an aborted order that has been charged, and has no worker. */
+async function abortAfterCharge(shop: Shop): Promise<void> {
+  const worker = shop.work(({ step }) => shop.run(step, 'charge').then(() => step.waitFor('packed')));
+  await shop.untilWaiting('packed');
+  await worker.close();
+  await shop.orders.abort(shop.id);
+}
+
+/** Declares the tests. */
+export function undoingCases(url: string): void {
+  for (const is_aborted of [false, true]) {
+    test(`an undo has the retries of its step${is_aborted ? ', also if an abort has come meanwhile' : ''}`, async (t) => {
+      const shop = await openShop(t, url);
+      shop.before.set('-charge', async () => {
+        if (is_aborted) await shop.orders.abort(shop.id);
+        if (shop.contexts.get('-charge')?.attempt !== 4) fail();
+      });
+      shop.work(refusedOrder(shop, { retry: { maxAttempts: 4, backoffMinMs: 5 } }));
+      t.is(await shop.end(), `${is_aborted ? 'aborted' : 'dead_lettered'}: charge reserve -reserve -charge`);
+      if (!is_aborted) t.regex((await shop.status())?.reason ?? '', /refused/);
+    });
+  }
+
+  const FAILURES: Record<string, [() => unknown, RunOptions, RegExp]> = {
+    "uses up the message's attempts": [fail, {}, /down/],
+    'uses up its own attempts': [fail, { retry: TWICE }, /down/],
+    'is refused': [refuse, {}, /refused/],
+  };
+  for (const [title, [undo, options, cause]] of Object.entries(FAILURES)) {
+    test(`an undo that ${title} makes a dead letter that names it, and a redrive continues`, async (t) => {
+      const shop = await openShop(t, url);
+      shop.before.set('-charge', undo);
+      shop.before.set('reserve', () => shop.orders.abort(shop.id));
+      shop.work(refusedOrder(shop, options));
+      t.is(await shop.end(), 'dead_lettered: charge reserve -reserve');
+      t.regex((await shop.status())?.reason ?? '', /the undo of step "charge" has failed: /);
+      t.regex((await shop.status())?.reason ?? '', cause);
+      shop.before.clear();
+      await shop.redrive();
+      t.is(await shop.end(), 'aborted: charge reserve -reserve -charge');
+    });
+  }
+
+  test('an undo has the time limit and the asynchronous context of its step, and cannot call steps', async (t) => {
+    const shop = await openShop(t, url);
+    const tenant = new AsyncLocalStorage<string>();
+    const seen: unknown[] = [];
+    shop.work(async ({ step }) => {
+      const undo: RunOptions['undo'] = ({ attempt }) => {
+        seen.push(tenant.getStore());
+        return attempt === 1 ? new Promise(() => undefined) : step.run('refund', shop.act('refund'));
+      };
+      await tenant.run('acme', () => step.run('charge', () => 1, { undo, timeoutMs: 1, retry: TWICE }));
+      refuse();
+    });
+    t.is(await shop.end(), 'dead_lettered: ');
+    t.regex((await shop.status())?.reason ?? '', /step "refund" cannot run inside an undo/);
+    t.deepEqual(seen, ['acme', 'acme']);
+  });
+
+  test('a worker that closes finishes the running undo, and leaves the others to the next one', async (t) => {
+    const shop = await openShop(t, url);
+    const releasing = shop.stopAt('-reserve');
+    const worker = shop.work(refusedOrder(shop));
+    await releasing.reached;
+    const closed = worker.close({ timeoutMs: 600_000 });
+    releasing.resume();
+    await closed;
+    t.deepEqual(shop.ledger, ['charge', 'reserve', '-reserve']);
+    const hooked = gate<unknown>();
+    shop.work(refusedOrder(shop), { onDeadLetter: hooked.open });
+    t.is(await shop.end(), 'dead_lettered: charge reserve -reserve -charge');
+    t.regex(String(await hooked.opened), /refused/);
+  });
+
+  test('a worker that has lost its lease starts no further undo', async (t) => {
+    const shop = await openShop(t, url);
+    const releasing = shop.stopAt('-reserve');
+    const worker = shop.work(refusedOrder(shop));
+    await releasing.reached;
+    const { idempotencyKey } = shop.contexts.get('-reserve') ?? {};
+    await worker.close({ timeoutMs: 0 });
+    shop.work(refusedOrder(shop));
+    t.is(await shop.end(), 'dead_lettered: charge reserve -reserve -charge');
+    t.is(shop.contexts.get('-reserve')?.idempotencyKey, idempotencyKey);
+    releasing.resume();
+    await until('the late undo has ended', () => shop.ledger.length >= 5);
+    t.is(await shop.end(), 'dead_lettered: charge reserve -reserve -charge -reserve');
+  });
+
+  test('a forced abort during an undo skips the others', async (t) => {
+    const shop = await openShop(t, url);
+    shop.before.set('-reserve', () => shop.orders.abort(shop.id, { force: true }));
+    const worker = shop.work(refusedOrder(shop));
+    await until('the undo has ended', () => shop.ledger.length === 3);
+    await worker.close();
+    t.is(await shop.end(), 'aborted: charge reserve -reserve');
+  });
+
+  const LACKING: Record<string, (shop: Shop) => unknown> = {
+    'reads no step': (shop) => shop.work(() => undefined),
+    'has renamed the step': (shop) => shop.work(({ step }) => shop.run(step, 'pay')),
+    'gets batches': (shop) => shop.orders.workBatch(() => undefined, { onError: (error) => shop.errors.push(error) }),
+  };
+  for (const [title, startWorker] of Object.entries(LACKING)) {
+    test(`a handler that ${title} makes a dead letter of an aborted workflow`, async (t) => {
+      const shop = await openShop(t, url);
+      await abortAfterCharge(shop);
+      startWorker(shop);
+      t.is(await shop.end(), 'dead_lettered: charge');
+      like(t, shop.errors.at(-1), { code: 'undo_missing' });
+      t.regex((await shop.status())?.reason ?? '', /undo of step "charge"|workBatch/);
+    });
+  }
+
+  test('an undo runs although its handler declares it only after a call that never settles', async (t) => {
+    const shop = await openShop(t, url);
+    await abortAfterCharge(shop);
+    shop.work(async ({ step }) => {
+      void step.run('new', shop.act('new'));
+      await shop.status();
+      await shop.run(step, 'charge');
+    });
+    t.is(await shop.end(), 'aborted: charge -charge');
+  });
+
+  test('a postponement counts only while an undo is missing', async (t) => {
+    const shop = await openShop(t, url);
+    await abortAfterCharge(shop);
+    let runs = 0;
+    shop.work(async (message) => {
+      runs += 1;
+      if (runs > 1) await shop.run(message.step, 'charge');
+      await message.postpone(runs === 1 ? 1 : 600_000);
+    });
+    t.is(await shop.end(), 'aborted: charge -charge');
+    t.deepEqual([runs, shop.errors], [2, []]);
+  });
+
+  const INVALID: [RegExp, (message: Message, shop: Shop) => unknown][] = [
+    [/both undo and final/, ({ step }, shop) => shop.run(step, 'charge', { final: true })],
+    [/option undo inside another step/, ({ step }, shop) => step.run('outer', () => shop.run(step, 'charge'))],
+    [/may have 242 bytes/, ({ step }, shop) => shop.run(step, 'x'.repeat(243))],
+    [/undo must be a function/, ({ step }, shop) => step.invoke('charge', shop.orders, 1, { undo: 'refund' as never })],
+    [/final must be true or false/, ({ step }, shop) => step.invoke('ship', shop.orders, 1, { final: 1 as never })],
+  ];
+  for (const [reason, handler] of INVALID) {
+    test(`an invalid declaration makes a dead letter at once: ${reason.source}`, async (t) => {
+      const shop = await openShop(t, url);
+      shop.work((message) => handler(message, shop));
+      t.is(await shop.end(), 'dead_lettered: ');
+      t.regex((await shop.status())?.reason ?? '', reason);
+      t.is(shop.errors.length, 1);
+    });
+  }
+
+  test('a step cannot have an undo in a batch, after receive, or in a queue without stable keys', async (t) => {
+    const [batched, received] = [await openShop(t, url), await openShop(t, url)];
+    batched.orders.workBatch(([one]) => one && batched.run(one.step, 'charge'), { onError: () => undefined });
+    t.is(await batched.end(), 'dead_lettered: ');
+    t.regex((await batched.status())?.reason ?? '', /inside workBatch/);
+    const [message] = await received.orders.receive({ waitMs: 60_000 });
+    await t.throwsAsync(async () => message && received.run(message.step, 'charge'), { message: /outside a worker/ });
+    const plain = await openShop(t, url, {}, { stableKeys: false });
+    plain.work(({ step }) => plain.run(step, 'charge'));
+    t.is(await plain.end(), 'dead_lettered: ');
+    t.regex((await plain.status())?.reason ?? '', /stable.keys/);
+  });
+
+  test('a step is recorded before a settlement that follows it at once', async (t) => {
+    const shop = await openShop(t, url);
+    let runs = 0;
+    shop.work(async (message) => {
+      runs += 1;
+      await shop.run(message.step, 'charge');
+      if (runs === 1) void message.release();
+    });
+    t.is(await shop.end(), 'acknowledged: charge');
+    t.is(runs, 2);
+  });
+
+  test('a step is recorded before the action of a plain step starts', async (t) => {
+    const shop = await openShop(t, url);
+    let recorded: unknown;
+    shop.work(async ({ step }) => {
+      await shop.run(step, 'charge');
+      await step.run('look', () => {
+        recorded = shop.status().then((status) => status?.steps?.map(({ name }) => name));
+        return recorded;
+      });
+    });
+    await shop.end();
+    t.deepEqual(await recorded, ['charge']);
+  });
+}
