@@ -35,7 +35,7 @@ class EarlierSteps:
     """The steps that the handler itself has called in earlier runs, and has yet to call in this one."""
 
     def __init__(self, journal: Journal, called: Container[str], *, is_strict: bool) -> None:
-        recorded = [name for name, (_, entry) in journal.finished.items() if "outer" not in entry]
+        recorded = [name for name, (_, entry) in journal.finished.items() if not entry.get("nested")]
         # The oldest is last.
         self._names = [name for name in reversed([*recorded, *journal.begun]) if not name.startswith(OWN_PREFIX)]
         self._called = called

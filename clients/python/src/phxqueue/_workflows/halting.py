@@ -77,6 +77,10 @@ class HaltingScheduler(Scheduler):
     def _is_abort_due(self) -> bool:
         return not self._lease.defers_abort and super()._is_abort_due
 
+    @property
+    def _has_work(self) -> bool:
+        return self._has_handler_ended or super()._has_work
+
     def _act(self) -> bool:
         if self.is_halted:
             self._stop = self._stop or Halt()

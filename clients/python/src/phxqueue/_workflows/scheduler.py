@@ -162,7 +162,7 @@ class Scheduler:
                 self._running.pop(call, None)
             if self._handed is call:
                 self._handed = None
-            has_work = bool(self._open or self._ready or self._drained)
+            has_work = self._has_work
         if has_work:
             self._wake()
 
@@ -176,7 +176,7 @@ class Scheduler:
         finally:
             with self.lock:
                 self._reads -= 1
-                has_work = bool(self._open)
+                has_work = self._has_work
             if has_work:
                 self._wake()
 
@@ -321,6 +321,10 @@ class Scheduler:
             logger.warning("%r: %s", self._message, error)
         else:
             self._io.post(self._message._report, error, self._message)
+
+    @property
+    def _has_work(self) -> bool:
+        return bool(self._open or self._ready or self._drained)
 
     def _on_signal(self) -> None:
         with self.lock:

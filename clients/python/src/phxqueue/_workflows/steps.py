@@ -79,9 +79,9 @@ class Signal:
 class BaseStep:
     """Checks the arguments of each kind of step, and returns its coroutine."""
 
-    def __init__(self, workflow: Workflow, undoer: Undoer) -> None:
+    def __init__(self, workflow: Workflow, undoer: Undoer | None = None) -> None:
         self._workflow = workflow
-        self._undoer = undoer
+        self._undoer = undoer or Undoer(workflow)
 
     @property
     def version(self) -> int:

@@ -15,7 +15,7 @@ from typing import Any
 
 from .._delivery import Host
 from .._errors import FULL_CODES, PhxQueueError, closed_error, logger
-from .._io import any_done, backoff, spawn, wake
+from .._io import any_done, backoff, now, spawn, wake
 from .._session import Session, has_level_5, release_all
 from .._workflows.refusals import needs_exhausted, report_exhausted
 from .blocks import watch_of
@@ -405,7 +405,8 @@ class Handling:
             return is_in_order and lease.action == "ack" and lease.abort_reason is None
         except PhxQueueError as error:
             # The server takes back the messages that follow a failed one of their key.
-            if error.code != "lease_lost" or (is_in_order and lease.abort_reason is None):
+            is_expected = not is_in_order or lease.abort_reason is not None or _is_left_to_undos(lease)
+            if error.code != "lease_lost" or not is_expected:
                 self.report(error, held.message)
             return False
         finally:
@@ -483,6 +484,11 @@ class Handling:
                 wake(each.key_wait)
         self._changes.notify()
         return True
+
+
+def _is_left_to_undos(lease: Lease) -> bool:
+    """Whether the server has refused an ack in good time, as it does after the abort of a workflow with undos."""
+    return lease.defers_abort and lease.action == "ack" and now() < lease.until
 
 
 def _is_dead_letter(held: Held) -> bool:

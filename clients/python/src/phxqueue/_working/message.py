@@ -257,8 +257,9 @@ class BaseMessage(Delivery, Generic[Body]):
 
     def _advise_stable_keys(self) -> None:
         session = self._session
-        # A receive declares `stable_keys` exactly if its queue has that setting.
-        if f"/v1/queues/{self.queue}" in session.transport.stable_key_queues or self.queue in session.queues_advised:
+        # A queue with that setting refuses the first receive, unless a worker with a version has made it.
+        has_setting = f"/v1/queues/{self.queue}" in session.transport.stable_key_queues or "work_id" in self._lease.json
+        if has_setting or self.queue in session.queues_advised:
             return
         session.queues_advised.add(self.queue)
         problem = f"queue {self.queue} lacks stable_keys, so a restore or a replay can change the keys of its steps"

@@ -62,7 +62,9 @@ def check_work(
         raise argument_error('on_abort="throw" needs work, because a batch cannot wait for its clean-up')
     if read_prefetch(options) and batching is not None:
         raise argument_error("prefetch does not apply to batches: raise their size or concurrency instead")
-    read_version(options)
+    if read_version(options):
+        # Without this declaration, a delivery does not show that its workflow has begun without a version.
+        fields["stable_keys"] = True
     for name, hook in {"on_error": options.get("on_error"), "on_dead_letter": options.get("on_dead_letter")}.items():
         if is_blocking and inspect.iscoroutinefunction(hook):
             raise TypeError(NOT_BLOCKING)
