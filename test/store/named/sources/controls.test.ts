@@ -24,10 +24,10 @@ test('an abort says whether its message had begun, had ended, or is unknown', as
 
 test('an abort is too late for a workflow that has begun a final step', async (t) => {
   const { sendRows, next, abort, client, run } = await startOutbox(t);
-  await sendRows([{ name: 'charged' }, { name: 'shipped' }]);
+  await sendRows([{ name: 'paid' }, { name: 'sent' }]);
   for (const begin of [{ action_key: 'key' }, { final: true }])
     await run(client.workflows.record('orders', { receipt: (await next()).receipt, begin: { name: 'a', ...begin } }));
-  t.deepEqual([await abort('charged'), await abort('shipped')], ['aborted', 'too_late']);
+  t.deepEqual([await abort('paid'), await abort('sent')], ['aborted', 'too_late']);
 });
 
 test('controls reach their targets in any partition, by each selector, and advance all partitions', async (t) => {

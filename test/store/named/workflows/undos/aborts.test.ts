@@ -3,8 +3,8 @@ import test from 'ava';
 import { HISTORY_LOST } from '../../../../../src/ts/common/text/error_text.js';
 import { DECLARED_STEPS_MAX, UNDO_PREFIX } from '../../../../../src/ts/protocol/queues/workflows.js';
 import { like } from '../../../../support/like.js';
-import { assertRefused } from '../../shared_store.js';
 import { message } from '../../fixture.js';
+import { assertRefused } from '../../shared_store.js';
 import { HOUR_MS, startWorkflows } from '../fixture.js';
 import { ABORTED, startUndos } from './fixture.js';
 

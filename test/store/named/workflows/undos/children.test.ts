@@ -40,16 +40,16 @@ test('a parent undoes its steps after its child has undone its own', async (t) =
 
 test('the undo of an invoke gets the result of a child that was acknowledged nonetheless', async (t) => {
   const { child, next } = await startAborted(t, 'undo');
-  await child.ack('parcel');
+  await child.ack('label');
   t.is(await (await next()).undo(), 'suspended');
   const undoing = await next();
-  t.deepEqual(undoing.entries, ['start', 'run charge 1', 'invoke part acknowledged parcel']);
+  t.deepEqual(undoing.entries, ['start', 'run charge 1', 'invoke part acknowledged label']);
   t.deepEqual(await undoing.undoAll(), ['part', 'charge', 'suspended']);
 });
 
 test('without that undo, such a child makes the abort too late, and the workflow continues', async (t) => {
   const { child, next, abort, status } = await startAborted(t);
-  await child.ack('parcel');
+  await child.ack('label');
   t.is(await (await next()).undo(), 'suspended');
   const again = await next();
   like(t, again.progress, { abort_requested: false, undoing: false });
@@ -134,6 +134,34 @@ test('a redrive after the undos keeps the invoke of an acknowledged child that h
   // A strict worker would otherwise refuse to charge before it has called that invoke.
   like(t, restarted.progress, { is_sequential: false });
 });
+
+test('a child that fails after its final step is not refused, so its parent waits for a redrive', async (t) => {
+  const { child, settle, status } = await startParent(t, 'final');
+  await child.beginFinal('ship');
+  await child.step('ship');
+  await child.undoAll('no mail');
+  await settle();
+  like(t, await status(), { state: 'delayed', details: { dead_children: 1, undos: { is_too_late: true } } });
+});
+
+for (const acknowledged of ['a sibling', 'the failed child itself']) {
+  test(`a spawn with a failed child keeps its key after the undos if ${acknowledged} was acknowledged`, async (t) => {
+    const { order, next, settle, redrive, client, run } = await startUndos(t);
+    await order.spawn('parts', acknowledged === 'a sibling' ? 2 : 1);
+    await order.steps('charge');
+    await (await next('parts')).nack({ dead: true });
+    await settle();
+    if (acknowledged !== 'a sibling') await run(client.admin.redrive('parts', 'default', { all: true }));
+    await (await next('parts')).ack();
+    await settle();
+    await order.undoAll('no address');
+    if (acknowledged === 'a sibling') await (await next()).undoAll();
+    await redrive();
+    const again = await next();
+    t.deepEqual(again.entries, ['start']);
+    t.deepEqual(again.renewed('charge', 'parts'), ['charge']);
+  });
+}
 
 test('a redrive from a step stops a removed child before it undoes the steps', async (t) => {
   const { order, next, redrive, settle, poll } = await startUndos(t);

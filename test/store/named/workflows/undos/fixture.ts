@@ -12,10 +12,7 @@ import type {
 import { HOUR_MS, startWorkflows } from '../fixture.js';
 
 /** Both queues have stable keys and a history. */
-export async function startUndos(
-  t: ExecutionContext,
-  settings: NewQueueSettings = {}
-) {
+export async function startUndos(t: ExecutionContext, settings: NewQueueSettings = {}) {
   const base = { stable_keys: true, history_ms: 24 * HOUR_MS };
   const world = await startWorkflows(t, { ...base, ...settings }, base);
   const { client, run, clock } = world;

@@ -116,7 +116,9 @@ export class ChildLifecycle {
   rejected(group: LeaseGroup, id: number, lease: number): void {
     const child = this.#children.unfinished.get(id);
     if (child?.group_id !== group.entry.group_id || !hasFeature(this.#partition.level, 'undos')) return;
-    const { journals } = this.#workflows;
+    const { journals, undos } = this.#workflows;
+    // Its parent must not undo steps for a child whose effects stay.
+    if (undos.isTooLate(group, id)) return;
     const journal = journals.get(group, id);
     if (journal !== undefined && journals.sections.exhausted.get(journal)?.lease === lease) return;
     this.#children.unfinished.put({ ...child, flags: child.flags | ChildFlag.is_refused });

@@ -189,6 +189,8 @@ const SPAWN = {
   failed: 'lane',
   /** When the last outcome was counted. */
   ended_ms: 'time_ms',
+  /** From level 8: 1 if a child that counts as failed has been redriven and acknowledged since. */
+  has_recovered: 'length',
 } as const;
 
 /** A row of the section `children`. */

@@ -40,7 +40,17 @@ export function addChildren(
   let [spawn] = spawns.list(journal, name_hash);
   if (stored === 0 && hasFeature(now.level, 'workflow_control')) {
     const key = spawns.nextKey(journal);
-    spawn = { key, name_hash, first_number, first_index, end_index, acknowledged: 0, failed: 0, ended_ms: 0 };
+    spawn = {
+      key,
+      name_hash,
+      first_number,
+      first_index,
+      end_index,
+      acknowledged: 0,
+      failed: 0,
+      ended_ms: 0,
+      has_recovered: 0,
+    };
   }
   if (spawn !== undefined) spawns.put({ ...spawn, end_index });
   journal.parent ||= first_number;
@@ -104,6 +114,10 @@ export function countChildren(
     if (parent === undefined) continue;
     const group = groups.get(parent.group_id);
     if (group !== undefined && parent.journal !== 0) informUndos(workflows, group, parent, part, child);
+    if (!is_first && state === ChildState.ended && !failed && hasFeature(now.level, 'undos')) {
+      const spawn = spawnOf(workflows.journals, parent, part);
+      if (spawn) workflows.journals.sections.spawns.put({ ...spawn, has_recovered: 1 });
+    }
     if (is_first) countOutcome(workflows, group, parent, part, child, now);
     else spawned.save(parent);
     if (part.is_replaced === 1 && spawned.statsOf(parent.key).replaced === 0) {

@@ -60,8 +60,8 @@ function earlierStep(entries: readonly Entry[], first: number, second: number): 
 }
 
 /**
- * Adds to a removal the undone steps, their undos and, after a refusal, the spawns with a child that has failed. All these
- * get new keys. What depends on them is removed too, and keeps its key.
+ * Adds to a removal the undone steps, their undos and, after a refusal, the spawns whose children have all failed. These
+ * get new keys. What depends on them is removed too and keeps its key, as does a spawn with some failed children.
  */
 function withUndone(
   named: Removal,
@@ -71,21 +71,21 @@ function withUndone(
   { undoes_all, child_had_undo }: UndoState,
 ): Removal {
   const undone = starts.filter(({ state }) => state === StartState.undone);
-  const causes = namesOf([...undone, ...spawns.filter(({ failed }) => undoes_all && failed > 0)]);
-  const outermost = new Set([...causes, ...undone.map(({ undo_hash }) => undo_hash)]);
-  const renewed = [...outermost, ...namesOf(entries.filter(({ outer_hash }) => outermost.has(outer_hash)))];
+  const incomplete = spawns.filter(({ failed }) => undoes_all && failed > 0);
+  const failed = incomplete.filter(({ acknowledged, has_recovered }) => acknowledged + has_recovered === 0);
+  const outermost = new Set([...namesOf([...undone, ...failed]), ...undone.map(({ undo_hash }) => undo_hash)]);
+  const nested = namesOf(entries.filter(({ outer_hash }) => outermost.has(outer_hash)));
+  const renewed = new Set([...named.renewed, ...outermost, ...nested]);
+  const causes = namesOf([...undone, ...(child_had_undo ? failed : incomplete)]);
   // An entry that depends on any of these also began after the first of them had ended.
   const recorded = entries.filter(({ name_hash }) => causes.has(name_hash));
   const firsts = [inFinishedOrder(recorded)[0], recorded.find((each) => each.is_open && hasChildren(each))];
   const dependents = firsts.flatMap((first) => (first === undefined ? [] : [...removedFrom(entries, first.name_hash)]));
-  const removed = new Set([...named.removed, ...renewed, ...dependents]);
-  const all_renewed = new Set([...named.renewed, ...renewed]);
-  // A second copy of a child would have the keys of the first, and could undo its steps.
-  const staying = spawns.filter(
-    ({ name_hash }) => child_had_undo && removed.has(name_hash) && !all_renewed.has(name_hash),
-  );
+  const removed = new Set([...named.removed, ...renewed, ...causes, ...dependents]);
+  // A second copy of a child would have the keys of the first, which may have been undone or could be.
+  const staying = spawns.filter(({ name_hash }) => child_had_undo && removed.has(name_hash) && !renewed.has(name_hash));
   for (const { name_hash } of staying) removed.delete(name_hash);
-  return { removed, renewed: all_renewed, unordered: namesOf(staying) };
+  return { removed, renewed, unordered: namesOf(staying) };
 }
 
 /** Drops the start records of undone and refused steps. That of a removed final step stays, and keeps aborts too late. */
