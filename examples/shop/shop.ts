@@ -7,7 +7,13 @@ import { z } from 'zod';
 const Name = z.string().regex(/^[\w-]{1,64}$/);
 
 /** An order, as a customer places it. The customer chooses its id, and can therefore repeat the request. */
-export const Order = z.object({ id: Name, customer: Name, product: Name });
+export const Order = z.object({
+  id: Name,
+  customer: Name,
+  product: Name,
+  /** The shop ships after this many days, or else at once. */
+  shipInDays: z.number().int().min(1).max(30).optional(),
+});
 export type Order = z.infer<typeof Order>;
 
 const { PHXQUEUE_URL = 'http://127.0.0.1:7400', PHXQUEUE_API_KEY, PHXQUEUE_POSTGRES_URL } = process.env;
@@ -22,7 +28,8 @@ await pool.query(`
   create unique index if not exists products_name on products (name);
   create table if not exists orders (
     id text primary key, customer text not null, product text not null references products (name), shipped_at timestamptz);
-  create table if not exists bookings (order_id text not null, cents integer not null, booked_at timestamptz default now());
+  create table if not exists bookings (
+    charge_key text primary key, order_id text not null, cents integer not null, booked_at timestamptz default now());
   create index if not exists bookings_order on bookings (order_id)`);
 
 /** Runs `work` in a transaction. With an ORM, use its own function for this. */

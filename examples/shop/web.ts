@@ -1,4 +1,4 @@
-/** The shop's web server. It takes orders and shows their status, and it plays the warehouse that gets the webhook. */
+/** The shop's web server. It takes, cancels and shows orders, and it plays the warehouse that gets the webhook. */
 import { once } from 'node:events';
 import { createServer, type IncomingMessage } from 'node:http';
 import { json, text } from 'node:stream/consumers';
@@ -30,6 +30,17 @@ async function placeOrder(request: IncomingMessage): Promise<Reply> {
   }
 }
 
+function cancelOrder(id: string): Promise<Reply> {
+  return transaction(async (tx) => {
+    const [order] = (await tx.query('select customer, shipped_at from orders where id = $1', [id])).rows;
+    if (order === undefined) return [404, 'no such order'];
+    if (order.shipped_at !== null) return [409, 'already shipped'];
+    await outbox.abort(tx, orders, { dedupId: id, tenant: order.customer }, { reason: 'cancelled by the customer' });
+    // The shipment may have begun, so the status page has the answer.
+    return [202, `cancelling: ${url}/orders/${id}`];
+  });
+}
+
 async function showStatus(id: string): Promise<Reply> {
   const select = 'select customer, shipped_at, cents from orders left join bookings on order_id = id where id = $1';
   const [order] = (await pool.query(select, [id])).rows;
@@ -38,6 +49,7 @@ async function showStatus(id: string): Promise<Reply> {
     return [200, `paid ${order.cents} cents, ${order.shipped_at ? 'shipped' : 'not shipped yet'}`];
   // The queue knows why an order is not paid, for as long as it has the message.
   const [status] = (await orders.get({ dedupId: id, tenant: order.customer }).catch(() => undefined))?.groups ?? [];
+  if (status?.outcome === 'aborted') return [200, 'cancelled'];
   return [200, `not paid: ${status?.reason ?? status?.waitingFor ?? status?.state ?? 'no status'}`];
 }
 
@@ -48,6 +60,7 @@ async function route(request: IncomingMessage): Promise<Reply> {
     new Webhook(WEBHOOK_SECRET).verify(await text(request), request.headers as Record<string, string>);
     return [200, 'shipped'];
   }
+  if (call.startsWith('DELETE /orders/')) return cancelOrder(call.slice('DELETE /orders/'.length));
   return call.startsWith('GET /orders/') ? showStatus(call.slice('GET /orders/'.length)) : [404, 'no such page'];
 }
 

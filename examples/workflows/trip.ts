@@ -1,38 +1,28 @@
-/** A saga: a trip gets all three bookings and its payment, or every booking that has begun is cancelled. */
-import type { Client, Queue, StepContext } from 'phxqueue/client';
+/** A saga: a trip gets all three bookings and its payment. If it is aborted or refused, its bookings are cancelled. */
+import type { Client, Queue } from 'phxqueue/client';
 
 export interface Trip {
   readonly reference: string;
 }
 
-/** The services that sell the parts of a trip. Cancelling a part that is not booked does nothing. */
+/** The services that sell the parts of a trip. */
 export interface Agency {
-  book(part: string, trip: Trip, context: StepContext): Promise<void>;
-  cancel(part: string, trip: Trip): Promise<void>;
+  /** Books once for each key. It throws a `NonRetryableError` if the part is sold out. */
+  book(part: string, trip: Trip, idempotencyKey: string): Promise<void>;
+  /** Cancels the booking that was made under this key, and does nothing if there is none. */
+  cancel(part: string, bookingKey: string): Promise<void>;
 }
 
 export async function startTrips(client: Client, agency: Agency): Promise<Queue<Trip>> {
   const trips = await client.createQueue<Trip>('trips');
-  trips.work(
-    async ({ body: trip, step }) => {
-      const begun: string[] = [];
-      try {
-        for (const part of ['flight', 'hotel', 'car']) {
-          // A call that has timed out may still have booked.
-          begun.unshift(part);
-          const options = { retry: { maxAttempts: 3 }, timeoutMs: 30_000 };
-          await step.run(`book-${part}`, (context) => agency.book(part, trip, context), options);
-        }
-        await step.waitFor('paid');
-      } catch (error) {
-        for (const part of begun) {
-          const options = { retry: { maxAttempts: 20 }, abortable: false };
-          await step.run(`cancel-${part}`, () => agency.cancel(part, trip), options);
-        }
-        throw error;
-      }
-    },
-    { onAbort: 'throw' },
-  );
+  trips.work(async ({ body: trip, step }) => {
+    for (const part of ['flight', 'hotel', 'car']) {
+      await step.run(part, ({ idempotencyKey }) => agency.book(part, trip, idempotencyKey), {
+        undo: ({ actionKey }) => agency.cancel(part, actionKey),
+        retry: { maxAttempts: 10 },
+      });
+    }
+    await step.waitFor('paid');
+  });
   return trips;
 }

@@ -1,8 +1,10 @@
 """Runs the programs of docs/guide/python-workflows.md."""
 
+import inspect
 import re
 import sys
 import types
+from contextlib import contextmanager
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -32,60 +34,55 @@ def modules(monkeypatch):
 
 def test_every_program_of_the_page_is_run():
     assert len(BLOCKS) == PAGE.read_text().count("```python")
-    assert list(BLOCKS) == ["trips", "test_trips", "subscriptions"]
+    assert list(BLOCKS) == ["orders", "test_orders", "subscriptions"]
 
 
-@pytest.mark.parametrize("name", re.findall(r"^def (test_\w+)", BLOCKS["test_trips"], re.MULTILINE))
+@pytest.fixture
+def providers(modules):
+    providers = modules.providers
+    providers.bank.charge.return_value = {"amount": "3.50"}
+    providers.stock.reserve.return_value = None
+    providers.carrier.ship.return_value = None
+    return providers
+
+
+@pytest.mark.parametrize("name", re.findall(r"^def (test_\w+)", BLOCKS["test_orders"], re.MULTILINE))
 def test_the_tests_of_the_page_pass(flow, modules, name):
-    getattr(modules.test_trips, name)(phxqueue_client=flow.client)
+    with contextmanager(inspect.unwrap(modules.test_orders.bank))() as bank:
+        getattr(modules.test_orders, name)(bank, flow.client)
 
 
-def test_an_aborted_trip_cancels_both_bookings(flow, modules):
-    airline, hotels = modules.providers.airline, modules.providers.hotels
-    for provider in (airline, hotels):
-        provider.book.return_value, provider.cancel.return_value = {"reference": "R", "price": 1}, None
-    trips = modules.trips.start(flow.client)
-    sent = trips.send({"id": "T-1", "city": "Lisbon"})
+def test_an_aborted_order_is_released_and_refunded(flow, modules, providers):
+    orders = modules.orders.start(flow.client)
+    sent = orders.send({"product": "tea"})
     until_idle(flow.client)
-    trips.abort(sent.id)
+    orders.abort(sent.id)
     until_idle(flow.client)
-    assert trips.get(sent.id)["groups"][0]["outcome"] == "aborted"
-    assert (airline.cancel.call_count, hotels.cancel.call_count) == (1, 1)
+    assert orders.get(sent.id)["groups"][0]["outcome"] == "aborted"
+    calls = [name for name, *_ in providers.mock_calls]
+    assert calls == ["bank.charge", "stock.reserve", "stock.release_if_reserved", "bank.refund_if_charged"]
 
 
-def test_a_trip_that_is_aborted_after_a_lost_reply_cancels_its_flight(flow, modules):
-    airline, hotels = modules.providers.airline, modules.providers.hotels
-    airline.book.side_effect, airline.cancel.return_value, hotels.cancel.return_value = TimeoutError, None, None
-    trips = modules.trips.start(flow.client)
-    sent = trips.send({"id": "T-1", "city": "Lisbon"})
-    until_idle(flow.client)
-    trips.abort(sent.id)
-    until_idle(flow.client)
-    airline.cancel.assert_called_once_with(trip_id="T-1")
+def test_an_abort_during_the_shipment_is_too_late(flow, modules, providers):
+    orders = modules.orders.start(flow.client)
+    replies = []
+    providers.carrier.ship.side_effect = lambda *_, **__: replies.append(orders.abort(sent.id))
+    sent = orders.send({"product": "tea"})
+    orders.signal(sent.id, "packed")
+    assert orders.result(sent.id) == "shipped for 3.50"
+    assert [reply["too_late"] for reply in replies] == [True]
 
 
-def test_a_failed_trip_that_is_aborted_during_its_clean_up_cancels_both_bookings(flow, modules):
-    airline, hotels = modules.providers.airline, modules.providers.hotels
-    airline.book.return_value, airline.cancel.return_value = {"reference": "R", "price": 1}, None
-    hotels.book.side_effect = NonRetryableError("no room")
-    trips = modules.trips.start(flow.client)
-    hotels.cancel.side_effect = lambda trip_id: trips.abort(dedup_id=trip_id)["id"]
-    trips.send({"id": "T-1", "city": "Lisbon"}, dedup_id="T-1")
+def test_a_refused_order_is_charged_again_under_a_new_key_after_a_redrive(flow, modules, providers):
+    providers.stock.reserve.side_effect = [NonRetryableError("sold out"), None]
+    orders = modules.orders.start(flow.client)
+    sent = orders.send({"product": "tea"})
     until_idle(flow.client)
-    assert (airline.cancel.call_count, hotels.cancel.call_count) == (1, 1)
-
-
-def test_a_failed_trip_is_booked_again_under_new_keys(flow, modules):
-    airline, hotels = modules.providers.airline, modules.providers.hotels
-    airline.book.return_value, airline.cancel.return_value = {"reference": "R", "price": 1}, None
-    hotels.book.side_effect, hotels.cancel.return_value = NonRetryableError("no room"), None
-    trips = modules.trips.start(flow.client)
-    sent = trips.send({"id": "T-1", "city": "Lisbon"})
+    orders.redrive_dead_letters(ids=[sent.id])
     until_idle(flow.client)
-    trips.redrive_dead_letters(ids=[sent.id], from_step="flight", new_keys=True)
-    until_idle(flow.client)
-    for provider in (airline, hotels):
-        assert len({call.kwargs["key"] for call in provider.book.call_args_list}) == 2
+    first, second = (call.kwargs["key"] for call in providers.bank.charge.call_args_list)
+    assert first != second
+    assert [call.args for call in providers.bank.refund_if_charged.call_args_list] == [(first,)]
 
 
 def test_a_subscription_bills_each_month_until_it_is_cancelled(flow, modules):

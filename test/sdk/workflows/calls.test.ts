@@ -5,7 +5,7 @@ import test, { type ExecutionContext } from 'ava';
 import { startApprovals } from '../../../examples/workflows/approval.js';
 import { startChats } from '../../../examples/workflows/conversation.js';
 import { startSubscriptions } from '../../../examples/workflows/subscription.js';
-import { startTrips, type Trip } from '../../../examples/workflows/trip.js';
+import { startTrips } from '../../../examples/workflows/trip.js';
 import { STEP_VALUE_BYTES_MAX } from '../../../src/ts/common/queue_api/api_limits.js';
 import { NonRetryableError, type Queue, StepFailedError } from '../../../src/ts/index.js';
 import { skipWaits, untilIdle } from '../../../src/ts/testing.js';
@@ -14,6 +14,7 @@ import { nodeInProcess } from '../../support/node.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { snippetsOf } from '../../system/guide/snippets.js';
 import { all, gate, newName, open, range, readyBodies, SETTINGS } from '../client/fixture.js';
+import { startTripsByHand, type Trip } from './saga_by_hand.js';
 
 const DAY_MS = 86_400_000;
 const PATIENT = { timeoutMs: TEST_TIMEOUT_MS };
@@ -237,10 +238,36 @@ test.serial('a forced abort skips the clean-up, and a clean-up that fails makes 
   like(t, await statusOf(queue, other.id), { outcome: 'dead_lettered', reason: 'NonRetryableError: no refund' });
 });
 
+test.serial('the trip cancels its bookings by their keys after a refusal and after an abort', async (t) => {
+  const { client, idle } = await connect(t, STRICT);
+  const calls: Record<string, string[]> = { paid: [], full: [], aborted: [] };
+  const references = new Map<string, string>();
+  const trips = await startTrips(client, {
+    async book(part, { reference }, key) {
+      if (reference === 'full' && part === 'car') throw new NonRetryableError('sold out');
+      references.set(key, reference);
+      calls[reference]?.push(`+${part}`);
+    },
+    cancel: async (part, key) => void calls[references.get(key) ?? '']?.push(`-${part}`),
+  });
+  const sent = await trips.sendBatch(Object.keys(calls).map((reference) => ({ body: { reference } })));
+  await idle();
+  await trips.signal(sent[0]?.id ?? '', 'paid');
+  await trips.abort(sent[2]?.id ?? '');
+  await idle();
+  t.deepEqual(calls, {
+    paid: ['+flight', '+hotel', '+car'],
+    full: ['+flight', '+hotel', '-hotel', '-flight'],
+    aborted: ['+flight', '+hotel', '+car', '-car', '-hotel', '-flight'],
+  });
+  const outcomes = await Promise.all(sent.map(async ({ id }) => (await statusOf(trips, id))?.outcome));
+  t.deepEqual(outcomes, ['acknowledged', 'dead_lettered', 'aborted']);
+});
+
 test.serial('the saga cancels what it has begun after a final failure and after an abort', async (t) => {
   const { client, idle, skip } = await connect(t, STRICT);
   const calls: Record<string, string[]> = { paid: [], full: [], aborted: [] };
-  const trips = await startTrips(client, {
+  const trips = await startTripsByHand(client, {
     async book(part, { reference }) {
       calls[reference]?.push(`+${part}`);
       if (reference === 'full' && part === 'hotel') throw new Error('no room');
@@ -269,11 +296,11 @@ test.serial('the saga cancels a first booking that its worker has not recorded',
   const booked = gate();
   // The agency books, and its reply never comes.
   const book = () => new Promise<void>(() => booked.open());
-  const { id } = await (await startTrips(dying, { book, cancel })).send({ reference: 'lost' });
+  const { id } = await (await startTripsByHand(dying, { book, cancel })).send({ reference: 'lost' });
   await booked.opened;
   await dying.close({ timeoutMs: 0 });
   await client.queue('trips').abort(id);
-  const trips = await startTrips(client, { book, cancel });
+  const trips = await startTripsByHand(client, { book, cancel });
   await idle();
   t.deepEqual(cancelled, ['flight']);
   like(t, await statusOf(trips, id), { outcome: 'aborted' });
@@ -285,7 +312,7 @@ for (const moment of ['booking', 'cancellation', 'backoff']) {
     const cancelled: string[] = [];
     const abortIn = async (now: string) => now === moment && (await trips.abort({ dedupId: 'trip' }));
     let is_down = true;
-    const trips: Queue<Trip> = await startTrips(client, {
+    const trips: Queue<Trip> = await startTripsByHand(client, {
       async book(part) {
         if (part !== 'hotel') return;
         await abortIn('booking');
@@ -358,13 +385,19 @@ test.serial('the conversation answers each question once and in order, with a bo
   );
 });
 
+const flatten = (code: string): string => code.replace(/^ +/gm, '');
+
 test('the handlers on the page of recipes are those of the examples', (t) => {
-  const flatten = (code: string): string => code.replace(/^ +/gm, '');
-  const files = ['trip', 'subscription', 'approval', 'conversation'].map((name) => `examples/workflows/${name}.ts`);
-  // The first block is a whole program, which test/system/guide/programs.test.ts runs.
-  const excerpts = snippetsOf('docs/guide/workflow-recipes.md').slice(1);
+  const files = ['subscription', 'approval', 'conversation'].map((name) => `examples/workflows/${name}.ts`);
+  const excerpts = snippetsOf('docs/guide/workflow-recipes.md');
   t.is(excerpts.length, files.length);
   for (const [at, { code }] of excerpts.entries()) {
     t.true(flatten(readFileSync(files[at] ?? '', 'utf8')).includes(flatten(code)), code);
   }
+});
+
+test('the saga on the page of older forms is the one that these tests run', (t) => {
+  const saga = snippetsOf('docs/reference/older-forms.md').find(({ code }) => code.includes('onAbort'));
+  const source = readFileSync('test/sdk/workflows/saga_by_hand.ts', 'utf8');
+  t.true(saga !== undefined && flatten(source).includes(flatten(saga.code)));
 });

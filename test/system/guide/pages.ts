@@ -36,7 +36,7 @@ export const OWN_TESTS: Readonly<Record<string, OwnTests>> = {
     tests: ['test/system/guide/long/other_languages.test.ts'],
   },
   'docs/guide/payments.md': {
-    blocks: 'console ts console ts ts ts ts ts ts ts',
+    blocks: 'console ts console ts ts ts ts ts ts ts ts ts console',
     tests: ['test/system/postgres/shop_cases.ts'],
   },
   'docs/guide/python.md': { blocks: `sh${' python'.repeat(5)}`, tests: ['test/system/clients/python.test.ts'] },
@@ -50,10 +50,7 @@ export const OWN_TESTS: Readonly<Record<string, OwnTests>> = {
   },
   'docs/guide/sqs.md': { blocks: 'sh python js python sh', tests: ['test/system/gateway/sqs/long/python.test.ts'] },
   'docs/guide/tracing.md': { blocks: 'ts text', tests: ['test/system/guide/long/frameworks.test.ts'] },
-  'docs/guide/workflow-recipes.md': {
-    blocks: 'ts text ts ts ts ts',
-    tests: ['test/system/guide/programs.test.ts', 'test/sdk/workflows/calls.test.ts'],
-  },
+  'docs/guide/workflow-recipes.md': { blocks: 'ts ts ts', tests: ['test/sdk/workflows/calls.test.ts'] },
 };
 
 /** Lists all other guides. programs.test.ts runs their examples, and types.test.ts compiles them. */

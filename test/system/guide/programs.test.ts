@@ -4,7 +4,7 @@ import { open } from '../../sdk/client/fixture.js';
 import { sharedServer } from '../../support/node.js';
 import { sdkGuides } from './pages.js';
 import { assertProgram, runScript, toExamples } from './programs.js';
-import { codeBlocksOf, codeOf } from './snippets.js';
+import { codeBlocksOf } from './snippets.js';
 
 /** The HTTP API reports a refused action with the status 200, so the exit status of `curl` does not show it. */
 const REPLIES: Readonly<Record<string, RegExp>> = {
@@ -28,9 +28,3 @@ for (const page of sdkGuides()) {
     else t.regex(await running, replies);
   });
 }
-
-test.serial('the recipe that cleans up after an abort prints what its page shows', async (t) => {
-  const page = 'docs/guide/workflow-recipes.md';
-  const [code = ''] = codeOf(page, 'ts');
-  await assertProgram(t, { code, output: codeOf(page, 'text').join('') }, url);
-});

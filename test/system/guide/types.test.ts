@@ -35,9 +35,6 @@ test('every example of the SDK passes the type checker', (t) => {
       page,
       toExamples(codeBlocksOf(page)).programs.map(({ code }) => code),
     );
-  // The other recipes are excerpts from examples/workflows.
-  const recipes = 'docs/guide/workflow-recipes.md';
-  write(recipes, codeOf(recipes, 'ts').slice(0, 1));
   t.true(readdirSync(folder).length > 20);
   writeFileSync(join(folder, 'variance.mts'), VARIANCE);
   const compilerOptions = { module: 'nodenext', strict: true, noEmit: true, skipLibCheck: true, types: ['node'] };

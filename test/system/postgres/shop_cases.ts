@@ -12,7 +12,7 @@ import { runScript } from '../guide/programs.js';
 import { sessionOf, snippetsOf } from '../guide/snippets.js';
 
 const PAGE = 'docs/guide/payments.md';
-const [placing, showing, relaying] = sessionOf(PAGE);
+const [placing, showing, relaying, placingForLater, cancelling, showingCancelled] = sessionOf(PAGE);
 
 function withoutIndentation(code: string): string {
   return code.replace(/^ +/gm, '');
@@ -21,7 +21,7 @@ function withoutIndentation(code: string): string {
 /** Declares the tests. `url` is that of the PhxQueue server. */
 export function shopCases(url: string): void {
   postgresTest(
-    'the shop charges, mails and ships an order, explains a declined one, sends its report, and repeats a failed shipment',
+    'the shop charges, mails and ships an order, explains a declined one, refunds a cancelled one, sends its report, and repeats a failed shipment',
     async (t) => {
       const [[port = 0], postgres_url] = [await freePorts(1), await newDatabase()];
       const client = await open(t, url);
@@ -63,20 +63,30 @@ export function shopCases(url: string): void {
       await client.queue('reports').runSchedule('nightly');
       await printed('e-mail to accounting: The shop has booked 350 cents');
 
+      t.is(await curl(placingForLater?.command), onPort(placingForLater?.output));
+      await printed('bank: 350 cents for c-7');
+      t.is(await curl(cancelling?.command), onPort(cancelling?.output));
+      await assertEventually(t, () => curl(showingCancelled?.command), onPort(showingCancelled?.output));
+      await printed('bank: -350 cents for c-7');
+      t.is(await curl(cancelling?.command.replace('2001', '1001')), 'already shipped');
+      t.is(await curl(cancelling?.command.replace('2001', '9999')), 'no such order');
+
       const [orders, shipments] = [client.queue('orders'), client.queue('shipments')];
       await shipments.group().update({ maxAttempts: 1 });
       const broken = await fakeServer(t, () => ({ status: 422 }));
       await shipments.group().push({ url: broken.url });
       await call('/orders', { ...order, id: '1004' });
-      await until('the order has failed', async () => (await orders.group().info()).dead === 2);
+      await until('the shipment has failed', async () => (await shipments.group().info()).dead === 1);
+      // The warehouse may have acted on a request that has failed.
+      like(t, await orders.abort({ dedupId: '1004', tenant: 'c-42' }), { tooLate: true });
       t.is(await call('/orders/1004'), 'paid 350 cents, not shipped yet');
       // The web server sets the address of the warehouse when it starts.
       programs.web.kill();
       await until('the shop listens again', () => lines.filter((line) => line.includes('listening')).length === 2);
-      const { id } = await orders.get({ dedupId: '1004', tenant: 'c-42' });
-      await orders.redriveDeadLetters({ ids: [id] }, { fromStep: 'shipment' });
+      await runScript('phxqueue dead-letters redrive shipments --all', url);
       await assertEventually(t, () => call('/orders/1004'), 'paid 350 cents, shipped');
       t.is(lines.filter((line) => line.includes('for order 1004')).length, 1);
+      t.false(lines.some((line) => line.includes('-350 cents for c-42')));
     },
   );
 
