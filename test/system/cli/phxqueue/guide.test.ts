@@ -22,16 +22,14 @@ function stable(text: string): string {
 /** Runs the two workflows that the page describes, and stops their worker so that they stay as they are. */
 async function runTrips(t: ExecutionContext, url: string): Promise<void> {
   const client = await open(t, url);
-  const trips = await client.createQueue<string>('trips', { maxAttempts: 1 });
-  const worker = trips.work(
-    async ({ body, step }) => {
-      await step.run('flight', () => 'LH 400');
-      await step.waitFor('coupon', { timeoutMs: 0 });
-      await step.run('hotel', () => (body === 'bob' ? Promise.reject(new Error('sold out')) : undefined));
-      await step.waitFor('paid');
-    },
-    { onAbort: 'throw' },
-  );
+  const trips = await client.createQueue<string>('trips', { maxAttempts: 1, stableKeys: true });
+  const worker = trips.work(async ({ body, step }) => {
+    const options = { undo: () => undefined };
+    await step.run('flight', () => 'LH 400', options);
+    await step.waitFor('coupon', { timeoutMs: 0 });
+    await step.run('hotel', () => (body === 'bob' ? Promise.reject(new Error('sold out')) : undefined), options);
+    await step.waitFor('paid');
+  });
   for (const name of ['ada', 'bob']) await trips.send(name, { dedupId: name });
   await untilIdle(client, { ignore: ['emails', 'orders'] });
   await worker.close();
