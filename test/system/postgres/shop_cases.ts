@@ -21,7 +21,7 @@ function withoutIndentation(code: string): string {
 /** Declares the tests. `url` is that of the PhxQueue server. */
 export function shopCases(url: string): void {
   postgresTest(
-    'the shop charges, mails and ships an order, explains a declined one, refunds a cancelled one, sends its report, and repeats a failed shipment',
+    'the shop ships, declines and refunds orders, sends its report, and repeats a failed shipment',
     async (t) => {
       const [[port = 0], postgres_url] = [await freePorts(1), await newDatabase()];
       const client = await open(t, url);

@@ -48,5 +48,5 @@ test('the commands of the guide print what the guide shows', async (t) => {
     t.is(stable(stdout), stable(output), command);
   }
   const redriven = await (await open(t, cluster.url)).queue('trips').get({ dedupId: 'bob' });
-  t.is(redriven.groups[0]?.generation, 1, 'the redrive went back to a step');
+  t.true(redriven.groups[0]?.undoing, 'the redrive undoes the steps that it goes back over');
 });
