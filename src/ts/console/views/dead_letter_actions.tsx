@@ -54,7 +54,8 @@ export function DeadLetterActions(props: {
   const suffix = { single: '', batch: ` ${count}`, selection: ` ${count} selected`, blocker: ' the dead letter' }[kind];
   const run = async <Result,>(change: Promise<Result>): Promise<Result> => {
     const result = await change;
-    onDone?.(letters);
+    // Any other result is the notice that some of the letters are still there.
+    if (typeof result === 'string') onDone?.(letters);
     return result;
   };
   const drop = (

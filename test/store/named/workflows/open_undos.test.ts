@@ -1,6 +1,7 @@
 /** Drops, cancels, purges, replays, the expiry and the `dead_letter_queue` leave out workflows because of their undos. */
 import test, { type ExecutionContext } from 'ava';
 import { INSTANCE_STEPS_MAX } from '../../../../src/ts/store/named/replicated/leases/limits.js';
+import { hasExpiredData } from '../../../../src/ts/store/named/replicated/leases/tick.js';
 import {
   type DeadLetterRemoval,
   removeDeadLetters,
@@ -98,6 +99,10 @@ for (const removal of ['purge', 'purge of the key', 'expiry']) {
     await send({ key: 'ada' });
     await send({ key: 'ada' });
     if (removal === 'expiry') {
+      // The messages stay in the chain of their key, because the other group needs one of them for its undos.
+      await (await next('orders', { group: 'mail' })).ack();
+      const { receipt } = await next('orders', { group: 'mail' });
+      await run(client.workflows.record('orders', { receipt, begin: { name: 'mail', action_key: 'key' } }));
       await run(client.catalog.updateQueue('orders', { retention_ms: HOUR_MS }));
       await clock.advance(2 * HOUR_MS);
     } else t.deepEqual(await (removal === 'purge' ? purge() : purgeKey('ada')), [2, 1]);
@@ -118,14 +123,18 @@ test('a forced purge of a key removes its workflow', async (t) => {
   t.deepEqual(await purgeKey('ada', { force: true }), [1, 0]);
 });
 
-test('a workflow that has outlived retention_ms causes no ticks', async (t) => {
+test('a workflow that has outlived retention_ms stays, and needs no tick', async (t) => {
   const { charged, client, run, clock, store, counts } = await startOrders(t);
   await (await charged()).wait('packed', 'signal');
   await run(client.catalog.updateQueue('orders', { retention_ms: 60_000 }));
   await clock.advance(HOUR_MS);
-  const { wall_ms } = store.partition('orders');
-  await clock.advance(60_000);
-  t.is(store.partition('orders').wall_ms, wall_ms);
+  t.false(
+    hasExpiredData(store.partition('orders'), {
+      clock_ms: store.state.clock_ms,
+      wall_ms: clock.wall_ms(),
+      restore_hold: null,
+    }),
+  );
   like(t, await counts(), { delayed: 1, expired: 0 });
 });
 
