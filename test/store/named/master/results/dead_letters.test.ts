@@ -14,7 +14,12 @@ test('a redrive of all dead letters ends although another message has died since
   await reject('early');
   const before = store.partition('jobs').end_position;
   await run(client.leases.nack('jobs', late, { dead: true }));
-  t.deepEqual(await call('RedriveMessages', { all: true, before, step: 1 }), { count: 1, next: 0 });
+  t.deepEqual(await call('RedriveMessages', { all: true, before, step: 1 }), {
+    count: 1,
+    left_out: 0,
+    from: 0,
+    next: 0,
+  });
 });
 
 test('a repeated step of a drop leads on to the step that an earlier attempt has taken', async (t) => {
@@ -24,7 +29,7 @@ test('a repeated step of a drop leads on to the step that an earlier attempt has
   const first = { all: true, change: stamp() };
   await call('DropMessages', first);
   await call('DropMessages', { ...first, before, step: 1 });
-  t.deepEqual(await call('DropMessages', first), { count: 1, next: before });
+  t.deepEqual(await call('DropMessages', first), { count: 1, left_out: 0, from: 0, next: before });
 });
 
 test('a drop without dead letters and without a stamp proposes nothing', async (t) => {
@@ -48,7 +53,7 @@ for (const selection of [{ ids: [1] }, { all: true, before: 100 }]) {
   });
 }
 
-const BEGUN = { dead_letter_queue: 'failed', last_group_id: 1, count: -1 };
+const BEGUN = { dead_letter_queue: 'failed', last_group_id: 1, count: -1, left_out: 0 };
 
 test('a repeated removal gets the dead-letter queue and the groups of its first attempt', async (t) => {
   const { call, stamp } = await startJobs(t);

@@ -53,8 +53,8 @@ test('a purge of a tenant continues a replay first, and discards nothing until t
   queue.drain();
   queue.withSteps(0, () => queue.replay());
   const first = queue.withSteps(1, () => queue.apply('purge_matching', purgeOf(queue)));
-  t.deepEqual(first, { count: 0, next: 1 });
-  t.deepEqual(queue.apply('purge_matching', purgeOf(queue)), { count: 6, next: 0 });
+  t.deepEqual(first, { count: 0, left_out: 0, next: 1 });
+  t.deepEqual(queue.apply('purge_matching', purgeOf(queue)), { count: 6, left_out: 0, next: 0 });
 });
 
 test('a step of a purge that made no progress is applied when it comes again', (t) => {
@@ -62,7 +62,7 @@ test('a step of a purge that made no progress is applied when it comes again', (
   queue.add('a', { tenant });
   const purge = { ...purgeOf(queue), change: { key: digestOf('purge'), time_ms: queue.wall_ms } };
   queue.withSteps(0, () => queue.apply('purge_matching', purge));
-  t.deepEqual(queue.apply('purge_matching', purge), { count: 1, next: 0 });
+  t.deepEqual(queue.apply('purge_matching', purge), { count: 1, left_out: 0, next: 0 });
 });
 
 test('at level 4, a purge of a tenant in one of two groups leaves a message that has fallen due since its start', (t) => {
