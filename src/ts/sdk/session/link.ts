@@ -32,6 +32,8 @@ export interface ReceiveRequest {
   readonly per_key: number | undefined;
   readonly worker: string;
   readonly suspects_held?: number;
+  /** It also asks for the version of every workflow, in any queue. The link adds it if the queue needs it. */
+  readonly stable_keys?: true;
   /** The id of the first delivery. The default is a new one. */
   readonly request_id?: string;
 }

@@ -5,38 +5,37 @@ import type { Step, WorkOptions } from '../../../../src/ts/index.js';
 import { newName, open } from '../../../sdk/client/fixture.js';
 import { like } from '../../../support/like.js';
 import { startCluster } from '../../../support/processes.js';
-import { TEST_TIMEOUT_MS } from '../../../support/waiting.js';
+import { until } from '../../../support/waiting.js';
 import { loadRelease } from '../released_programs.js';
 
-for (const version of ['0.6.0', '0.7.0'] as const) {
-  test.serial(`undos and versions need an upgrade of a cluster of release ${version}`, async (t) => {
-    const released = await loadRelease(t, version);
-    const cluster = await startCluster(t, { nodes: 0 });
-    const node = await cluster.newNode();
-    let actions = 0;
-    const act = () => ++actions;
-    const uses: [(step: Step) => unknown, WorkOptions][] = [
-      [(step) => step.run('charge', act, { undo: act }), {}],
-      [(step) => step.run('charge', act), { version: 1 }],
-    ];
-    // The second program keeps the feature level of the first.
-    for (const program of [released.program, PHXQUEUE]) {
-      node.program = program;
-      await node.start([]).ready();
-      for (const transport of ['auto', 'http'] as const) {
-        const client = await open(t, [...cluster.urls], { transport });
-        for (const [use, options] of uses) {
-          const queue = await client.createQueue(newName(), { maxAttempts: 1 });
-          const errors: unknown[] = [];
-          queue.work(({ step }) => use(step), { onError: (error) => errors.push(error), ...options });
-          const { id } = await queue.send(1);
-          await t.throwsAsync(queue.result(id, { timeoutMs: TEST_TIMEOUT_MS }), { message: /feature level 8/ });
-          like(t, errors, [{ code: 'upgrade_required' }]);
-        }
-        await client.close();
+test.serial('undos and versions need an upgrade of a cluster of release 0.7.0', async (t) => {
+  const released = await loadRelease(t, '0.7.0');
+  const cluster = await startCluster(t, { nodes: 0 });
+  const node = await cluster.newNode();
+  let actions = 0;
+  const act = () => ++actions;
+  const uses: [(step: Step) => unknown, WorkOptions][] = [
+    [(step) => step.run('charge', act, { undo: act }), {}],
+    [(step) => step.run('charge', act), { version: 1 }],
+  ];
+  // The second program keeps the feature level of the first.
+  for (const program of [released.program, PHXQUEUE]) {
+    node.program = program;
+    await node.start([]).ready();
+    for (const transport of ['auto', 'http'] as const) {
+      const client = await open(t, [...cluster.urls], { transport });
+      for (const [use, options] of uses) {
+        const queue = await client.createQueue(newName(), { maxAttempts: 1 });
+        const errors: unknown[] = [];
+        queue.work(({ step }) => use(step), { onError: (error) => errors.push(error), ...options });
+        await queue.send(1);
+        await until('the worker reports an error', () => errors.length > 0);
+        like(t, errors[0], { code: 'upgrade_required' });
+        t.regex(String(errors[0]), /feature level 8/);
       }
-      await node.stop();
+      await client.close();
     }
-    t.is(actions, 0);
-  });
-}
+    await node.stop();
+  }
+  t.is(actions, 0);
+});

@@ -16,9 +16,13 @@ async function runUntilPacked(shop: Shop, steps: (step: Step) => Promise<unknown
 
 /** Declares the tests. */
 export function versionCases(url: string): void {
-  for (const version of [undefined, 1]) {
-    test(`a workflow keeps version ${version ?? 0} until it continues as new`, async (t) => {
-      const shop = await openShop(t, url);
+  for (const [version, stableKeys] of [
+    [undefined, true],
+    [undefined, false],
+    [1, false],
+  ] as const) {
+    test(`a workflow keeps version ${version ?? 0} until it continues as new (stableKeys: ${stableKeys})`, async (t) => {
+      const shop = await openShop(t, url, {}, { stableKeys });
       await runUntilPacked(shop, async (step) => shop.ledger.push(String(step.version)), { version });
       const handler = async ({ step }: Message) => {
         shop.ledger.push(String(step.version));
