@@ -1,7 +1,8 @@
 /** What may happen while undos run, and the calls that cannot have them. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import test from 'ava';
-import type { Message, RunOptions } from '../../../../src/ts/index.js';
+import type { RunOptions } from '../../../../src/ts/index.js';
+import { Message } from '../../../../src/ts/sdk/api/message.js';
 import { like } from '../../../support/like.js';
 import { until } from '../../../support/waiting.js';
 import { gate } from '../../client/fixture.js';
@@ -91,7 +92,7 @@ export function undoingCases(url: string): void {
     t.regex(String(await hooked.opened), /refused/);
   });
 
-  test('a worker that has lost its lease starts no further undo', async (t) => {
+  test('an undo that a closing worker has given up runs again under the same key', async (t) => {
     const shop = await openShop(t, url);
     const releasing = shop.stopAt('-reserve');
     const worker = shop.work(refusedOrder(shop));
@@ -104,6 +105,29 @@ export function undoingCases(url: string): void {
     releasing.resume();
     await until('the late undo has ended', () => shop.ledger.length >= 5);
     t.is(await shop.end(), 'dead_lettered: charge reserve -reserve -charge -reserve');
+  });
+
+  test('a worker that has lost its lease starts no further undo', async (t) => {
+    const shop = await openShop(t, url);
+    const releasing = shop.stopAt('-reserve');
+    const started = gate<Message>();
+    const worker = shop.work((message) => {
+      started.open(message);
+      return refusedOrder(shop)(message);
+    });
+    await releasing.reached;
+    const closed = worker.close();
+    await fetch(`${url}/v1/queues/${shop.orders.name}/release`, {
+      method: 'POST',
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify({ receipts: [Message.leaseOf(await started.opened).json.receipt] }),
+    });
+    shop.work(refusedOrder(shop));
+    t.is(await shop.end(), 'dead_lettered: charge reserve -reserve -charge');
+    releasing.resume();
+    await closed;
+    t.is(await shop.end(), 'dead_lettered: charge reserve -reserve -charge -reserve');
+    like(t, shop.errors.at(-1), { code: 'lease_lost' });
   });
 
   test('a forced abort during an undo skips the others', async (t) => {
