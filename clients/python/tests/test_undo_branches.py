@@ -6,9 +6,11 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from flows import DAY_MS, both_forms, done, fail
+from flows import DAY_MS, NO_BACKOFF, both_forms, done, fail
 from orders import AT_ONCE, Providers, Refused
 from support import TIMEOUT_S, until
+
+from phxqueue._workflows import scheduler
 
 needs_groups = pytest.mark.skipif(sys.version_info < (3, 11), reason="Python 3.10 has no TaskGroup")
 styles = pytest.mark.parametrize("style", ["gather", pytest.param("group", marks=needs_groups), "threads"])
@@ -181,6 +183,28 @@ def test_a_parent_waits_for_a_dead_child_that_is_not_refused(flow, shop, cause):
     children.work(lambda _: None)
     children.redrive_dead_letters(ids=[each["id"] for each in children.dead_letters()])
     assert (flow.settle()["outcome"], shop.log) == ("acknowledged", ["charge"])
+
+
+def test_a_parent_waits_for_a_child_whose_run_has_diverged(flow, shop, monkeypatch):
+    monkeypatch.setattr(scheduler, "PATIENCE_S", 0.01)
+    children = flow.client.create_queue("children", **NO_BACKOFF)
+
+    class Declined(Refused):
+        pass
+
+    def child(message):
+        try:
+            message.step.run("check", lambda: fail(Declined()))
+        except Refused:
+            # The next run lacks the class, and takes another branch.
+            message.step.run("other" if message.steps else "first", list)
+            Declined.__qualname__ = "Renamed"
+            raise OSError from None
+
+    children.work(child, on_error=lambda *_: None)
+    found = flow.run(order_with_child(shop, children))
+    assert "workflow_diverged" in next(children.dead_letters())["reason"]
+    assert (found["state"] != "dead", shop.log) == (True, ["charge"])
 
 
 def test_a_dead_child_that_fails_its_invoke_is_no_refusal(flow, shop):

@@ -46,9 +46,9 @@ def needs_exhausted(message: Delivery) -> bool:
     return lease.failure is not None and not is_refusal(lease.failure)
 
 
-async def report_exhausted(message: Delivery, failed_step: str | None) -> None:
+async def report_exhausted(message: Delivery) -> None:
     """Precedes the nack of such a child. An older server refuses the request, and has no parent that asks."""
     generation = find_start(message._lease.json).get("generation", 0)
-    fields = {"then": "end", "exhausted": True, **({} if failed_step is None else {"name": failed_step})}
+    fields = {"then": "end", "exhausted": True}
     with contextlib.suppress(PhxQueueError, NoRoom):
         await Writer(message, generation, throws_on_abort=False).post_failure(fields, is_optional=True)

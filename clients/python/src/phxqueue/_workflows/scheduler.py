@@ -39,6 +39,7 @@ from .grace import Grace
 from .journal import Journal
 from .order import ReadyCalls
 from .pace import LoopPace, Pace, ThreadPace
+from .refusals import needs_exhausted, report_exhausted
 from .sends import find_lost_sends
 from .starts import StepStarts
 from .writer import ROOM_S, NoRoom, Stop, Undecided, Writer
@@ -674,6 +675,8 @@ class Scheduler:
             self._lease.choose("release", delay)
 
         async def settle() -> Json:
+            if needs_exhausted(self._message):
+                await report_exhausted(self._message)
             await self._lease.settle()
             return {}
 

@@ -399,8 +399,7 @@ class Handling:
             elif held.timed_out_step is not None and held.message._workflow is not None:
                 await held.message._workflow.report_timeout(held.timed_out_step)
             elif needs_exhausted(held.message):
-                workflow = held.message._workflow
-                await report_exhausted(held.message, None if workflow is None else workflow.failed_step)
+                await report_exhausted(held.message)
             await (self._settle(held) if self._job.on_dead_letter is None else self._settle_with_hook(held))
             return is_in_order and lease.action == "ack" and lease.abort_reason is None
         except PhxQueueError as error:
