@@ -91,6 +91,7 @@ export class StoreRenewal {
     for (const partition of partitions.values()) {
       partitions.change(partition, () => {
         skipCounters(partition, this.#raise);
+        partition.waiting_sends.markMayHaveRun();
         renumberOutgoing(partition);
         // A source may have a dead letter again that it had redriven, and that lies below the highest forwarded one.
         partition.sources.clear();

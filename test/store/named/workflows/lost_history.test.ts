@@ -68,6 +68,25 @@ test('a message that fell due between the backup and the restore may have run', 
   like(t, (await abort(id)).groups, [LOST]);
 });
 
+test('a child that was waiting to be forwarded in the backup may have run, and a later one cannot', async (t) => {
+  const { clock, store, child_store, client, run, begin, next } = await startWorkflows(t, {}, { stable_keys: true });
+  async function abortChild() {
+    const child = await next('parts');
+    await child.nack();
+    return (await run(client.status.abort('parts', child.id, {}))).groups;
+  }
+  const parent = await begin();
+  child_store.is_reachable = false;
+  await parent.spawn('parts', 1);
+  store.backUp()();
+  // The requests of the lost master end first.
+  await clock.advance(60_000);
+  child_store.is_reachable = true;
+  like(t, await abortChild(), [LOST]);
+  await (await next()).spawn('more parts', 1);
+  like(t, await abortChild(), [ABORTED]);
+});
+
 test('a queue without stable_keys marks nothing, and reports aborted', async (t) => {
   const { send, restore, abort, store } = await startOrders(t, { stable_keys: false });
   const id = await send();

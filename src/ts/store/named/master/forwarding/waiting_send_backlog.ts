@@ -33,6 +33,8 @@ export function waitingSendBacklog(tools: BacklogTools, source_partition: Partit
         tools.reader.read(queue_id, refs).then(decodeRecords),
         tools.knownQueue(to.queue, to.queue_uid),
       ]);
+      // A restore gives an attempt to each send of its backup.
+      for (const [at, message] of messages.entries()) message.may_have_run ||= refs[at]?.attempts === 1;
       const sequences = refs.map(({ position }) => position);
       const children = control?.workflows?.spawned.childrenFrom(to, sequences[0] ?? 0);
       const request = { waiting_source, messages, sequences, ...children };

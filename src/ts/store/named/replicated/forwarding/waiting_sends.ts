@@ -112,6 +112,11 @@ export class WaitingSends implements Relocatable {
     return position;
   }
 
+  /** Notes that a lost cluster may have delivered all these sends. Their references then have an attempt. */
+  markMayHaveRun(): void {
+    for (const { refs } of this.targets()) for (const ref of [...refs.from(0)]) refs.put({ ...ref, attempts: 1 });
+  }
+
   /** Removes the sends that a target has stored, which are those up to a number. Returns their count. */
   removeThrough(target: ForwardingTarget, number: number): number {
     const sends = this.to(target);

@@ -138,6 +138,7 @@ function skipLostNumbers(state: GroupPartitions, { queue_uid, queue_id }: CopyId
   if (partition === undefined) return;
   state.change(partition, () => {
     skipCounters(partition, (counter) => raisedCounter(counter, state.wall_ms));
+    if (hasFeature(state.level, 'stable_keys')) partition.waiting_sends.markMayHaveRun();
     if (hasFeature(state.level, 'renumbered_dead_letters')) renumberOutgoing(partition);
   });
 }
