@@ -6,6 +6,7 @@ import { CONVERSATION_MUTANTS, SIGNAL_LOST_IN_MOVE } from './queues/conversation
 import { FILTER_MUTANTS } from './queues/filters/mutants.js';
 import { MUTANTS as QUEUES } from './queues/mutants.js';
 import { STREAM_MUTANTS } from './queues/streams/mutants.js';
+import { UNDO_MUTANTS } from './queues/undos/mutants.js';
 import { WORKFLOW_MUTANTS } from './queues/workflows/mutants.js';
 import { MUTANTS as REPLICA } from './replica/mutants.js';
 import type { SimulatorName } from './simulators.js';
@@ -18,7 +19,11 @@ export const MUTANT_SETS: readonly {
 }[] = [
   { simulator: 'core', seeds_max: 2_000, mutants: CORE },
   { simulator: 'replica', seeds_max: 500, mutants: REPLICA },
-  { simulator: 'queues', seeds_max: 200, mutants: [...QUEUES, ...WORKFLOW_MUTANTS, ...CONVERSATION_MUTANTS] },
+  {
+    simulator: 'queues',
+    seeds_max: 200,
+    mutants: [...QUEUES, ...WORKFLOW_MUTANTS, ...CONVERSATION_MUTANTS, ...UNDO_MUTANTS],
+  },
   { simulator: 'streams', seeds_max: 200, mutants: STREAM_MUTANTS },
   { simulator: 'moves', seeds_max: 200, mutants: [...MOVES, SIGNAL_LOST_IN_MOVE] },
   { simulator: 'filters', seeds_max: 200, mutants: FILTER_MUTANTS },

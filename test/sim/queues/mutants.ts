@@ -214,7 +214,13 @@ export const MUTANTS: readonly PlantedMutant[] = [
   {
     name: 'a message survives the expiry of its last lease',
     violation: /too many attempts:/,
-    changes: [{ file: 'store/named/replicated/leases/settle.js', from: 'isExhausted(group, leased)', to: 'false' }],
+    changes: [
+      {
+        file: 'store/named/replicated/leases/settle.js',
+        from: 'else if (isExhausted(group, leased))',
+        to: 'else if (false)',
+      },
+    ],
   },
   {
     name: 'a restored checkpoint forgets when messages were first received',

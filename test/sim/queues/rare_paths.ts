@@ -1,4 +1,5 @@
 import { CONVERSATION_PATHS } from './conversations/programs.js';
+import { UNDO_PATHS } from './undos/programs.js';
 import { WORKFLOW_PATHS } from './workflows/simulated.js';
 
 /** Labels of rare code paths and faults, as passed to `World.sometimes`. A large campaign must reach every one. */
@@ -113,6 +114,7 @@ const RARE_PATHS: readonly string[] = [
   'waiting sends are dropped',
   ...WORKFLOW_PATHS,
   ...CONVERSATION_PATHS,
+  ...UNDO_PATHS,
 ];
 
 /** Returns the rare paths that a campaign did not reach. */

@@ -33,6 +33,7 @@ import { Statuses } from './statuses.js';
 import { StrictOrderRule } from './strict_order.js';
 import { StreamWorker } from './subscribers.js';
 import { TimedQueue } from './timed.js';
+import { OrderPrograms } from './undos/programs.js';
 import { reporterOf, SimulatedWorkflows } from './workflows/simulated.js';
 
 /** Runs named queues in a `Simulation`. */
@@ -62,6 +63,7 @@ export class QueueApplication implements Application {
   readonly #controlled: ControlledQueue;
   readonly #workflows: SimulatedWorkflows;
   readonly #conversations: Conversations;
+  readonly #orders: OrderPrograms;
   readonly #statuses: Statuses;
   readonly #timed: TimedQueue;
   /** The latest process of each replica. */
@@ -83,6 +85,7 @@ export class QueueApplication implements Application {
     this.#controlled = new ControlledQueue(this.#history);
     this.#workflows = new SimulatedWorkflows(this.#history);
     this.#conversations = new Conversations(world.random('conversations'), reporterOf(this.#history));
+    this.#orders = new OrderPrograms(world.random('orders'), reporterOf(this.#history));
     this.#statuses = new Statuses(this.#history);
     this.#timed = new TimedQueue(this.#history);
     this.#is_prepared = world.random('settings').chance(EARLY_FAULTS_CHANCE);
@@ -103,6 +106,10 @@ export class QueueApplication implements Application {
     clients.run('conversations setup', async (client) => {
       await this.#conversations.create(client);
       this.#conversations.start((role, program) => clients.keepRunning(role, program));
+    });
+    clients.run('orders setup', async (client) => {
+      await this.#orders.create(client);
+      this.#orders.start((role, program) => clients.keepRunning(role, program));
     });
     clients.run('setup', async (client) => {
       await createQueues(client);
@@ -161,6 +168,7 @@ export class QueueApplication implements Application {
     this.#clients.run('controls drain', (client) => this.#controlled.drain(client));
     this.#clients.run('workflows drain', (client) => this.#workflows.drain(client));
     this.#clients.run('conversations drain', (client) => this.#conversations.drain(client));
+    this.#clients.run('orders drain', (client) => this.#orders.drain(client));
     this.#clients.run('schedule drain', (client) => this.#scheduled.drain(client));
   }
 
@@ -174,6 +182,7 @@ export class QueueApplication implements Application {
       this.#controlled,
       this.#workflows,
       this.#conversations,
+      this.#orders,
     ];
     return parts.find(({ unfinished }) => unfinished !== null)?.unfinished ?? this.#replicas.unfinished();
   }
