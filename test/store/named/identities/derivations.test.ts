@@ -102,7 +102,7 @@ test('messages from before the setting, and rows that first had a plain key, get
 });
 
 test('a replay sends children, follow-ups and dead letters with their keys, unless it has new_keys', async (t) => {
-  const { create, send, take, takeAll, spawn, ack, kill, replay } = startKeys(t);
+  const { create, send, take, takeAll, spawn, ack, kill, replay, clock } = startKeys(t);
   await create('target');
   await create('source', { groups: ['sending', 'failing'], dead_letter_queue: 'target' });
   await send('source', message('order'));
@@ -111,7 +111,11 @@ test('a replay sends children, follow-ups and dead letters with their keys, unle
     await spawn(sending, 'target', message('same'));
     await ack(sending, 'target', message('same'));
     await kill(await take('source', 'failing'));
-    return takeAll('target');
+    const jobs = await takeAll('target');
+    // A replay sends a child again only after its parent knows of its end.
+    for (const job of jobs) await ack(job);
+    await clock.advance(300);
+    return jobs;
   };
   const first = await runAll();
   for (const group of ['sending', 'failing']) await replay('source', group);

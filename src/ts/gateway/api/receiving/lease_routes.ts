@@ -126,7 +126,8 @@ const deadline = Type.Integer({ description: 'With `if_deadline`: set if the lea
 const abort_requested = Type.Boolean({ description: 'Set if the message has been aborted: stop, or acknowledge it.' });
 const Extended = batchReply('ExtendResult', { ok, deadline, abort_requested });
 const aborted = Type.Boolean({
-  description: 'From feature level 5: set if the message has ended as `aborted`, without a retry or a dead letter.',
+  description:
+    'From feature level 5: set if the message has ended as `aborted`, or will after its undos, without a dead letter.',
 });
 const Nacked = batchReply('NackResult', { ok, aborted });
 const SETTLE = { method: 'POST', access: RECEIVE, params: QueueParams, replies: { 200: Settled } } as const;

@@ -96,6 +96,14 @@ for (const ending of ['a dead nack', 'a postponement', 'the expiry of its last l
   });
 }
 
+test('the reply to such a nack tells the worker that it has made no dead letter', async (t) => {
+  const { order, abort, store } = await startUndos(t);
+  await order.steps('charge');
+  await abort();
+  await order.nack({ dead: true });
+  t.true(store.partition('orders').group(1).leases.isNackOfAborted(1));
+});
+
 test('a refusal undoes the steps, and makes a dead letter with its first reason', async (t) => {
   const { order, next, status } = await startUndos(t);
   await order.steps('charge', 'book');

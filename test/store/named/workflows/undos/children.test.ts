@@ -190,3 +190,12 @@ test('a replay sends no child again whose descendant has an undo', async (t) => 
   await replay();
   t.deepEqual((await next()).entries, ['spawn parts 1']);
 });
+
+test('a replay sends no child again that has yet to end, unless it has new keys', async (t) => {
+  const { order, next, replay } = await startUndos(t);
+  await order.spawn('parts', 1);
+  await replay();
+  t.deepEqual((await next()).entries, ['spawn parts 1']);
+  await replay({ new_keys: true });
+  t.deepEqual((await next()).entries, []);
+});

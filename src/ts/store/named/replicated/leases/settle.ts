@@ -98,8 +98,11 @@ export function settleLeases(
     if (aborted?.[0] === id) return true;
     delivery.expiries = 0;
     group.failed(delivery, now.wall_ms, { location: reason, note: settlement.notes[index] ?? ResultNote.NONE });
-    if (group.workflows?.undos.takeExtraRun(group, id)) deliverForUndos(group, delivery);
-    else if (dead || isExhausted(group, delivery)) {
+    if (group.workflows?.undos.takeExtraRun(group, id)) {
+      // The worker would otherwise take a last attempt for a dead letter.
+      group.leases.end(lease, NACK_OF_ABORTED);
+      deliverForUndos(group, delivery);
+    } else if (dead || isExhausted(group, delivery)) {
       if (dead) group.workflows?.child_lifecycle.rejected(group, id, lease);
       group.deadLetter(delivery, now.wall_ms, reason);
     } else {

@@ -9,6 +9,7 @@ import { locationOf, NO_RECORD } from '../leases/row_table.js';
 import type { StepBudget } from '../leases/step_budget.js';
 import { ENTRY_PLACES, type Entry, isTimeout, isUnread, type Signal } from './journal_rows.js';
 import { type Journal, type Journals, Phase } from './journals.js';
+import { isJoined, NO_CHILDREN } from './spawned.js';
 
 /** Where a journal has steps that took effect before a redrive renewed the message's keys. */
 const EarlierKeys = { nowhere: 0, in_present_run: 1, in_past_runs: 2 } as const;
@@ -17,7 +18,7 @@ const EarlierKeys = { nowhere: 0, in_present_run: 1, in_past_runs: 2 } as const;
 const ROW_COST = 0.1;
 
 /** Replaces a journal by one that has only its signals and timeouts. Calling it twice has the effect of one call. */
-export function rewindJournal(group: LeaseGroup, id: number, steps: StepBudget): void {
+export function rewindJournal(group: LeaseGroup, id: number, steps: StepBudget, is_renewed: boolean): void {
   const { workflows } = group;
   const journal = workflows?.journals.get(group, id);
   if (workflows === null || journal === undefined) return;
@@ -25,7 +26,13 @@ export function rewindJournal(group: LeaseGroup, id: number, steps: StepBudget):
   const { generation, replay, restart, signal_counts, signal_ids } = journals.sections;
   steps.take(ROW_COST * journal.entries);
   const notes = replay.get(journal);
-  if (notes?.earlier_keys === EarlierKeys.in_present_run || workflows.undos.keepsJournal(journal)) {
+  // A child without an outcome may yet begin a step with an undo.
+  const has_open_children = !is_renewed && !isJoined(workflows.spawned.parents.get(journal.parent) ?? NO_CHILDREN);
+  if (
+    notes?.earlier_keys === EarlierKeys.in_present_run ||
+    has_open_children ||
+    workflows.undos.keepsJournal(journal)
+  ) {
     // The recorded steps, or those of its children, would run again under other keys. The workflow therefore continues
     // as after a redrive.
     restart.put({ key: restart.keyOf(journal), from_step_hash: 0, is_renewed: 0 });

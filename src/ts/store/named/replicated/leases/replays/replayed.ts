@@ -22,7 +22,7 @@ export function replaysStably(source: MessageSource, group: LeaseGroup, id: numb
 /** Prepares a backlog message that is about to be scheduled. Only a replayed one has anything to renew or to replace. */
 export function prepareReplayed(source: MessageSource, group: LaneGroup, ref: MessageRef, steps: StepBudget): void {
   const { id, position } = ref;
-  if (group.renewals?.applyPending(ref)) beginAnew(source, group, id, steps);
+  if (group.renewals?.applyPending(ref)) beginAnew(group, id, steps);
   if (!source.hasStableKeys(id) && renewalOf(group, id) === 0) return;
   // A dead letter has a summary for as long as the table has its original, which spares other messages the search.
   if (group.dead.count > 0 && (group.outcomes.summary(id) !== undefined || group.isRedriven(position))) {
@@ -37,12 +37,12 @@ export function prepareReplayed(source: MessageSource, group: LaneGroup, ref: Me
 }
 
 /** With `new_keys`, a replayed workflow is new work: it has no version yet, and nothing to undo. */
-function beginAnew(source: MessageSource, group: LaneGroup, id: number, steps: StepBudget): void {
+function beginAnew(group: LaneGroup, id: number, steps: StepBudget): void {
   const { workflows } = group;
   dropEarlierKeys(group, id);
   finishRestart(group, id);
   workflows?.undos.forget(group, id);
-  resetJournal(source, group, id, steps);
+  rewindJournal(group, id, steps, true);
   const journal = workflows?.journals.get(group, id);
   if (workflows !== null && journal !== undefined) forgetVersion(workflows, journal);
 }
@@ -56,5 +56,5 @@ export function resetJournal(source: MessageSource, group: LaneGroup, id: number
   }
   // A redrive from a step may have yet to renew that step's key.
   finishRestart(group, id);
-  rewindJournal(group, id, steps);
+  rewindJournal(group, id, steps, false);
 }
