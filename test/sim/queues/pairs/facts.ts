@@ -21,7 +21,7 @@ const KINDS = {
   /** By job: the renewals with which it has died, and the one that a replay has yet to give it. */
   died_with: 'first',
   renewing: 'first',
-  /** By job: a redrive has renewed it, so a replay without `new_keys` may keep its journal. */
+  /** By job: a replay without `new_keys` may keep its journal, because of a renewal or of unfinished children. */
   keeps_journal: 'first',
   /** By job: the position at which it has died with `strict_order`, for as long as its key must wait for it. */
   failed_at: 'first',

@@ -19,6 +19,9 @@ export function checkJournals(change: Change, observer: Observer): void {
       .some(({ position }) => position === was.original?.position);
     const is_restarted = replays(change, was) && (!is_waiting || command.replay?.renewal);
     if (is_restarted && was.journal.length > 0) facts.add('replayed', name, was.original?.position);
+    const keeps_keys = !command.replay?.renewal && !facts.last('renewing', name);
+    if (facts.last('replayed', name) && keeps_keys && was.is_stable && was.unfinished_children > 0)
+      facts.add('keeps_journal', name);
 
     if (was.journal.length === 0 || !partition.groups.has(was.group.entry.group_id)) continue;
     if (is?.journal.length && is.journal_number === was.journal_number) {
