@@ -1,5 +1,14 @@
 import test from 'ava';
-import { check, type Effect, type Entry, type Expectation } from './checker.js';
+import {
+  type Aftermath,
+  check,
+  type Effect,
+  type Entry,
+  type Expectation,
+  isExcused,
+  type Rule,
+  type Told,
+} from './checker.js';
 
 const BOOKED: Effect[] = ['charge', 'booking', 'accounting'];
 const SHIPPED: Effect[] = ['packing', 'label', 'shipment', 'receipt', 'points', 'statement', 'invoice'];
@@ -17,16 +26,23 @@ const entriesOf = (subject: string, effects: readonly Effect[]): Entry[] =>
   effects.map((effect) => ({ effect, subject }));
 const timeOf = (second: number): string => new Date(second * 1_000).toISOString();
 
-/** The violations of one order, each as `rule: effects`. */
-function judge(fields: Partial<Expectation>, done: readonly Effect[]): string[] {
-  return check([orderOf(fields)], entriesOf('a', done)).map(({ rule, effects }) => `${rule}: ${effects.join(' ')}`);
+/** The violations of one order, each as `rule: effects`. `undone` are further effects, each with this many undos. */
+function judge(
+  fields: Partial<Expectation>,
+  done: readonly Effect[],
+  undone: readonly Effect[] = [],
+  undos = 1,
+): string[] {
+  const ledger = [...entriesOf('a', done), ...entriesOf('a', undone).map((entry) => ({ undos, ...entry }))];
+  return check([orderOf(fields)], ledger).map(({ rule, effects }) => `${rule}: ${effects.join(' ')}`);
 }
 
 test('a ledger that matches what the customer was told has no violation, in any order', (t) => {
   t.deepEqual(judge({}, PARCEL), []);
   t.deepEqual(judge({ told: 'approved' }, [...PARCEL].reverse()), []);
   t.deepEqual(judge({ product: 'credit' }, CREDIT), []);
-  t.deepEqual(judge({ told: 'expired' }, [...BOOKED, 'expiry']), []);
+  t.deepEqual(judge({ told: 'expired' }, ['accounting', 'expiry'], ['charge', 'booking']), []);
+  t.deepEqual(judge({ told: 'refunded' }, ['accounting', 'label'], ['charge', 'booking', 'packing']), []);
   t.deepEqual(judge({ told: 'cancelled' }, []), []);
 });
 
@@ -49,14 +65,43 @@ test('a cancelled order may have no effect', (t) => {
 
 test('an approved order must not expire, and an expired one must not ship', (t) => {
   t.deepEqual(judge({ told: 'approved' }, [...PARCEL, 'expiry']), ['expired although approved: expiry']);
-  t.deepEqual(judge({ told: 'expired' }, [...BOOKED, 'expiry', 'packing']), ['shipped although expired: packing']);
-  t.deepEqual(judge({ told: 'expired' }, BOOKED), ['missing: expiry']);
+  t.deepEqual(judge({ told: 'expired' }, ['expiry', 'shipment']), ['shipped although expired: shipment']);
+  t.deepEqual(judge({ told: 'expired' }, BOOKED), ['missing: expiry', 'not undone: charge booking']);
 });
 
-test('an undecided order may stop anywhere, but may repeat nothing', (t) => {
-  t.deepEqual(judge({ told: 'undecided' }, []), []);
-  t.deepEqual(judge({ told: 'undecided' }, [...PARCEL, 'expiry']), []);
-  t.deepEqual(judge({ told: 'undecided' }, ['charge', 'charge']), ['repeated: charge']);
+test('a refunded order keeps no effect that has an undo, and does not ship', (t) => {
+  t.deepEqual(judge({ told: 'refunded' }, ['packing'], ['charge']), ['not undone: packing']);
+  t.deepEqual(judge({ told: 'refunded' }, ['shipment'], ['charge']), ['shipped although refunded: shipment']);
+  t.deepEqual(judge({ told: 'refunded' }, [], ['charge'], 2), ['undone twice: charge']);
+});
+
+test('an undone effect must be done again before its order ships, together with what belongs to it', (t) => {
+  t.deepEqual(judge({}, [...PARCEL, 'accounting'], ['charge', 'booking']), []);
+  t.deepEqual(judge({}, [...PARCEL, 'label'], ['charge', 'booking']), ['repeated: label']);
+  t.deepEqual(judge({}, PARCEL.slice(1), ['charge']), ['undone although shipped: charge']);
+});
+
+test('an undecided order is either fulfilled or undone', (t) => {
+  t.deepEqual(judge({ told: 'undecided' }, PARCEL), []);
+  t.deepEqual(judge({ told: 'undecided' }, [], ['charge']), []);
+  t.deepEqual(judge({ told: 'undecided' }, ['expiry'], ['charge']), []);
+  t.deepEqual(judge({ told: 'undecided' }, ['charge']), ['not undone: charge']);
+  t.deepEqual(judge({ told: 'undecided' }, PARCEL.slice(1), ['charge']), ['undone although shipped: charge']);
+});
+
+test('a restore excuses only wrong undos, and only if the operator was told of the order', (t) => {
+  const excuses = (rule: Rule, told: Told, notice: keyof Aftermath): boolean => {
+    const none: Aftermath = { history_lost: new Set(), undone_in_lost_time: new Set(), listed: new Set() };
+    return isExcused({ subject: 'a', rule, effects: [] }, [orderOf({ told })], { ...none, [notice]: new Set('a') });
+  };
+  t.true(excuses('not undone', 'refunded', 'history_lost'));
+  t.true(excuses('missing', 'undecided', 'history_lost'));
+  t.true(excuses('undone although shipped', 'confirmed', 'listed'));
+  t.false(excuses('undone although shipped', 'confirmed', 'undone_in_lost_time'));
+  t.false(excuses('missing', 'undecided', 'listed'));
+  t.false(excuses('missing', 'confirmed', 'history_lost'));
+  for (const rule of ['repeated', 'ran although cancelled', 'shipped although refunded'] as const)
+    t.false(excuses(rule, 'undecided', 'history_lost') || excuses(rule, 'undecided', 'listed'));
 });
 
 test('a refused invoice needs a ticket instead, and no other invoice gets one', (t) => {

@@ -1,4 +1,5 @@
 /** A customer, who places, cancels and approves orders through the shop's outbox, and remembers what the shop has said. */
+import type { MessageStatus } from '../../../src/ts/client.js';
 import { assert } from '../../../src/ts/errors.js';
 import type { Random } from '../../support/random.js';
 import { until, untilFound } from '../../support/waiting.js';
@@ -7,6 +8,9 @@ import type { Call, Provider, Trouble } from './providers.js';
 import type { Order } from './services/commands.js';
 import { LANGUAGES, type Language } from './services/service.js';
 import type { Shop } from './shop.js';
+
+/** A time for an approval that outlasts every drill. */
+export const LONG_WAIT_MS = 3_600_000;
 
 /** The details of an order. The defaults are a random product in its usual queue, and no approval. */
 export interface OrderOptions {
@@ -64,6 +68,12 @@ export class Customer {
     this.orders.push({ id, product, told: 'confirmed', has_bad_tax_id, queue, body, outbox_id });
   }
 
+  /** Places a parcel, and waits until it is charged and waits for its approval. */
+  async placeForApproval(options: OrderOptions = {}): Promise<void> {
+    await this.place({ approval_ms: LONG_WAIT_MS, ...options });
+    await this.untilWaiting();
+  }
+
   /** Commits the same order again, as after a double click. */
   async repeat(): Promise<void> {
     await this.#send(this.order.queue, this.order.body);
@@ -94,14 +104,26 @@ export class Customer {
 
   /** Waits until the order waits for its approval, or has expired. */
   async untilWaiting(): Promise<void> {
-    const { id, queue } = this.order;
+    const { id } = this.order;
     await this.untilRelayed();
     await until(`${id} waits for its approval`, async () => {
-      const [status] = (await this.shop.client.queue(queue).get({ dedupId: this.name, key: this.name })).groups;
+      const [status] = (await this.status()).groups;
       const is_waiting = status?.waitingStep === 'approved';
       this.wait_end_ms = is_waiting ? status.dueAt?.getTime() : this.shop.providers.firstCall('expiry', id)?.at_ms;
       return this.wait_end_ms !== undefined;
     });
+  }
+
+  /** Waits until the order is a dead letter. */
+  async untilDead(): Promise<MessageStatus> {
+    await this.untilRelayed();
+    await until(`${this.order.id} is a dead letter`, async () => (await this.status()).groups[0]?.state === 'dead');
+    return this.status();
+  }
+
+  /** Reads the status of an order that the relay has sent. */
+  status(): Promise<MessageStatus> {
+    return this.shop.client.queue(this.order.queue).get({ dedupId: this.name, key: this.name });
   }
 
   /** Ends a provider's trouble with the order. */

@@ -1,4 +1,4 @@
-/** The shop's own table in PostgreSQL, and the ways in which a commit to it goes wrong. */
+/** The shop's own tables in PostgreSQL, and the ways in which a commit to them goes wrong. */
 import type pg from 'pg';
 import { until } from '../../support/waiting.js';
 import type { Entry } from './checker.js';
@@ -13,7 +13,8 @@ export const SERVER_SETTINGS = { fsync: 'off', synchronous_standby_names: 'absen
 export const RESET_TABLES = `
 drop schema if exists public cascade;
 create schema public;
-create table effects (effect text, subject text);
+create table effects (effect text, subject text, key text);
+create table undos (subject text, action_key text, created_at timestamptz default clock_timestamp());
 create table commit_troubles (effect text, subject text, trouble text);
 create sequence troubled_commits minvalue 0;
 select nextval('troubled_commits');
@@ -34,6 +35,10 @@ end $$;
 
 create constraint trigger disturb_commit after insert on effects initially deferred
 for each row execute function disturb_commit()`;
+
+/** Selects the effects as entries of a ledger. */
+export const SELECT_LEDGER =
+  'select effect, subject, (select count(*)::int from undos where action_key = key) as undos from effects';
 
 const COUNT_TROUBLED = 'select last_value from troubled_commits';
 const DISCONNECT_WAITING = "select pg_terminate_backend(pid) from pg_stat_activity where wait_event = 'SyncRep'";

@@ -6,6 +6,7 @@ import { PHXQUEUE } from '../../../harness/serve_cluster.js';
 import { Run } from '../../support/processes.js';
 import type { Action, Operator } from './operator.js';
 import type { Turn } from './phases.js';
+import type { Order } from './services/commands.js';
 
 const ORDERS_DURING_BACKUP_MAX = 8;
 
@@ -15,6 +16,7 @@ export const TURNS: Readonly<Record<Turn, Action['run']>> = { backup, loss, rest
 async function backup(operator: Operator): Promise<void> {
   const { shop, random } = operator;
   await rm(backupOf(operator), { force: true });
+  shop.backup_ms = Date.now();
   let is_running = true;
   const command = phxqueue('backup', 'create', backupOf(operator), '--url', shop.cluster.url).finally(() => {
     is_running = false;
@@ -50,8 +52,15 @@ async function restore(operator: Operator): Promise<void> {
 
 /** A relay that a story has stopped comes back only while the command waits for it. */
 async function resume({ shop, random }: Operator): Promise<void> {
+  const { undone_in_lost_time, listed } = shop.aftermath;
+  for (const subject of await shop.undoneSince(shop.backup_ms)) undone_in_lost_time.add(subject);
   const relay = delay(random.integer(0, 1_000)).then(() => shop.startRelay());
-  await Promise.all([phxqueue('backup', 'resume', '--url', shop.cluster.url), relay]);
+  const command = new Run(PHXQUEUE, ['backup', 'resume', '--json', '--url', shop.cluster.url]).succeeded();
+  const [{ stdout }] = await Promise.all([command, relay]);
+  const { workflows, messages }: Record<'workflows' | 'messages', { queue: string; id: string }[]> = JSON.parse(stdout);
+  const parcels = [...workflows, ...messages].filter(({ queue }) => queue === 'parcels');
+  shop.listed_parcels = await Promise.all(parcels.map(({ queue, id }) => shop.client.queue<Order>(queue).get(id)));
+  for (const { body } of shop.listed_parcels) if (undone_in_lost_time.has(body.id)) listed.add(body.id);
 }
 
 function backupOf({ shop }: Operator): string {

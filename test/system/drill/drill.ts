@@ -3,12 +3,13 @@ import type { QueueInfo } from '../../../src/ts/client.js';
 import { outbox } from '../../../src/ts/postgres.js';
 import { type Generators, generatorsOf } from '../../support/random.js';
 import { until } from '../../support/waiting.js';
-import { check, type Entry, type Rule, type Violation } from './checker.js';
+import { check, type Entry, isExcused, type Rule, type Violation } from './checker.js';
 import { Customer, type PlacedOrder } from './customer.js';
 import { describeShop } from './diagnosis.js';
-import { type Operator, redrive } from './operator.js';
+import type { Operator } from './operator.js';
 import type { Plan } from './plan.js';
 import type { Call } from './providers.js';
+import { redrive } from './repairs.js';
 import { Shop } from './shop.js';
 import type { Site } from './site.js';
 
@@ -16,6 +17,8 @@ import type { Site } from './site.js';
 export interface Outcome {
   readonly plan: Plan;
   readonly violations: readonly Violation[];
+  /** The further violations, which a restore explains and of whose orders the operator was told. */
+  readonly excused: readonly Violation[];
   /** Set if a step has failed or the shop has not finished its work: the error, and the state of the shop. */
   readonly failure: string | undefined;
   readonly orders: readonly PlacedOrder[];
@@ -28,7 +31,7 @@ export interface Outcome {
 const GIVE_UP_MS = 15_000;
 const POLL_MS = 100;
 /** The rules that a story can break by being cut short. */
-const NEEDS_ALL_STEPS: readonly Rule[] = ['missing', 'unexpected'];
+const NEEDS_ALL_STEPS: readonly Rule[] = ['missing', 'unexpected', 'not undone', 'undone although shipped'];
 
 /** Runs a drill. It does not reject if the shop fails, but says so in the outcome. */
 export async function runDrill(site: Site, plan: Plan): Promise<Outcome> {
@@ -73,10 +76,12 @@ class Drill {
     }
     const orders = this.#orders();
     const ledger = await shop.ledger();
-    const violations = check(orders, ledger).filter(({ rule }) => has_recovered || !NEEDS_ALL_STEPS.includes(rule));
+    const found = check(orders, ledger).filter(({ rule }) => has_recovered || !NEEDS_ALL_STEPS.includes(rule));
+    const excused = found.filter((each) => isExcused(each, orders, shop.aftermath));
     return {
       plan: this.#plan,
-      violations,
+      violations: found.filter((each) => !excused.includes(each)),
+      excused,
       failure,
       orders,
       ledger,
@@ -95,7 +100,9 @@ class Drill {
   }
 
   async #finish(): Promise<void> {
-    const { providers, client, site } = this.#shop;
+    const { providers, client, site, aftermath } = this.#shop;
+    // A busy provider has kept some parcels from shipping before their cancellations arrive.
+    await this.#shop.untilRelayed('parcels');
     const recovered_ms = Date.now();
     providers.repairAll('busy');
     providers.repairAll('acts but reports a failure');
@@ -115,7 +122,9 @@ class Drill {
         idle = { counts, since_ms: Date.now() };
         return false;
       }
-      const lacks_effect = check(this.#orders(), await this.#shop.ledger()).some(({ rule }) => rule === 'missing');
+      const orders = this.#orders();
+      const found = check(orders, await this.#shop.ledger());
+      const lacks_effect = found.some((each) => each.rule === 'missing' && !isExcused(each, orders, aftermath));
       return !lacks_effect || Date.now() > idle.since_ms + GIVE_UP_MS;
     };
     await until('the shop has finished its work', hasFinished, POLL_MS);

@@ -1,9 +1,10 @@
 /** What the operator does on an ordinary day, with public calls alone. To add an action, add a row to `ACTIONS`. */
-import { PhxQueueError } from '../../../src/ts/client.js';
 import type { Random } from '../../support/random.js';
 import type { Customer } from './customer.js';
+import { deployAndRollBack } from './deployments.js';
 import { type Phase, RUNNING } from './phases.js';
 import { REPAIRABLE_QUEUES } from './queues.js';
+import { redrive, tryToDestroy, tryToRemoveChargedOrders } from './repairs.js';
 import { LANGUAGES, type Language } from './services/service.js';
 import type { Shop } from './shop.js';
 
@@ -40,17 +41,18 @@ export const ACTIONS: Readonly<Record<string, Action>> = {
   'restarts a program': { phases: [...RUNNING, 'held'], chance: 0.25, run: restartProgram },
   'kills a program between a charge and its record': { phases: RUNNING, chance: 0.08, run: killProgram },
   'tries to delete and purge the protected queue': { phases: [...RUNNING, 'held'], chance: 0.15, run: tryToDestroy },
+  'tries to drop, cancel, purge and replay charged orders': {
+    phases: RUNNING,
+    chance: 0.15,
+    run: tryToRemoveChargedOrders,
+  },
+  // A restore would forget the versions of the workflows that began in the lost time, so a backup must follow.
+  'deploys a renamed step, rolls it back, and deploys it again': {
+    phases: ['kept', 'recovered'],
+    chance: 0.2,
+    run: deployAndRollBack,
+  },
 };
-
-/** Ends the failures of the providers, and redrives all dead letters. It drops those of `history_lost`, as their reason advises. */
-export async function redrive(shop: Shop): Promise<void> {
-  shop.providers.repairAll('acts but reports a failure');
-  const redriveQueue = async (name: string): Promise<void> => {
-    await shop.client.queue(name).redriveDeadLetters({ all: true });
-    await shop.client.queue(name).dropDeadLetters({ reason: 'history_lost' });
-  };
-  await Promise.all(REPAIRABLE_QUEUES.map(redriveQueue));
-}
 
 async function replay({ shop, note }: Operator, queue: string): Promise<void> {
   note(`${await shop.client.queue(queue).group().replay(new Date(0))} messages of ${queue}`);
@@ -59,8 +61,7 @@ async function replay({ shop, note }: Operator, queue: string): Promise<void> {
 async function restartProgram({ shop, random, note }: Operator): Promise<void> {
   const language = random.pick(LANGUAGES);
   note(language);
-  await shop.site.services[language].ask({ do: 'close' });
-  await shop.startProgram(language);
+  await shop.restartProgram(language);
 }
 
 /** The program in Node.js takes its relay with it. */
@@ -72,13 +73,4 @@ async function killProgram({ shop, note, newCustomer }: Operator): Promise<void>
   note(language);
   await shop.site.services[language].kill();
   await shop.startProgram(language);
-}
-
-async function tryToDestroy({ shop }: Operator): Promise<void> {
-  const queue = shop.client.queue('parcels');
-  for (const destroy of [() => queue.group().purge(), () => queue.group().delete(), () => queue.delete()]) {
-    const outcome: unknown = await destroy().catch((error: unknown) => error);
-    if (outcome instanceof PhxQueueError && outcome.code === 'queue_protected') continue;
-    throw new Error(`the cluster has not answered queue_protected, but ${outcome}`);
-  }
 }

@@ -5,15 +5,24 @@ import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import type { Effect, Entry } from './checker.js';
 
-/** The path of a request. `stock` only says whether an order may begin, so it is in no ledger. */
-export type Provider = Exclude<Effect, 'booking' | 'points' | 'statement'> | 'stock';
+/**
+ * The path of a request. `stock` and `address` only say whether an order may continue, so they are in no ledger. `refund`
+ * and `unpacking` cancel a key, even if its own request comes later.
+ */
+export type Provider =
+  | Exclude<Effect, 'booking' | 'points' | 'statement'>
+  | 'stock'
+  | 'address'
+  | 'refund'
+  | 'unpacking';
 
 /** How a provider misbehaves for one order. */
 export type Trouble = keyof typeof TROUBLES;
 
-/** Workers postpone their message after 429, and make it a dead letter after 422. */
+/** Workers postpone their message after 429, throw a `NonRetryableError` after 422, and an ordinary error after 503. */
 const TROUBLES = {
   busy: { acts: false, status: 429 },
+  'is down': { acts: false, status: 503 },
   refuses: { acts: false, status: 422 },
   'acts but reports a failure': { acts: true, status: 422 },
   'acts but never answers': { acts: true, status: undefined },
@@ -25,6 +34,8 @@ export interface Call {
   readonly provider: Provider;
   readonly subject: string;
   readonly key: string;
+  /** For an undo: the key of its action. */
+  readonly action_key?: string | undefined;
   /** The language of the worker, or `push`. */
   readonly caller: string;
   readonly outcome: 'acted' | 'knew the key' | 'did not act';
@@ -53,9 +64,11 @@ export class Providers {
 
   /** What the providers have done. */
   get ledger(): Entry[] {
-    return this.calls.flatMap(({ provider, subject, outcome }) =>
-      outcome === 'acted' && provider !== 'stock' ? { effect: provider, subject } : [],
-    );
+    const acts = this.calls.filter(({ outcome }) => outcome === 'acted');
+    return acts.flatMap(({ provider, subject, key }) => {
+      if (isCheck(provider) || provider === 'refund' || provider === 'unpacking') return [];
+      return { effect: provider, subject, undos: acts.filter(({ action_key }) => action_key === key).length };
+    });
   }
 
   /** Makes a provider misbehave for an order, until `repair` or `repairAll`. */
@@ -82,14 +95,14 @@ export class Providers {
   }
 
   async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const { id: subject }: { id: string } = JSON.parse(await text(request));
+    const { id: subject, action_key }: { id: string; action_key?: string } = JSON.parse(await text(request));
     const provider = request.url?.slice(1) as Provider;
     const key = String(request.headers['webhook-id'] ?? request.headers['idempotency-key']);
     const caller = String(request.headers['caller'] ?? 'push');
     const trouble = this.#troubles.get(`${provider} ${subject}`);
     const { acts, status } = trouble === undefined ? HEALTHY : TROUBLES[trouble];
-    const outcome = acts && provider !== 'stock' ? this.#act(key) : 'did not act';
-    this.calls.push({ provider, subject, key, caller, outcome, at_ms: Date.now() });
+    const outcome = acts && !isCheck(provider) ? this.#act(key) : 'did not act';
+    this.calls.push({ provider, subject, key, action_key, caller, outcome, at_ms: Date.now() });
     if (status !== undefined) response.writeHead(status).end();
   }
 
@@ -98,4 +111,8 @@ export class Providers {
     this.#keys.add(key);
     return 'acted';
   }
+}
+
+function isCheck(provider: Provider): provider is 'stock' | 'address' {
+  return provider === 'stock' || provider === 'address';
 }

@@ -12,8 +12,9 @@ export function summaryOf(outcome: Outcome): string {
   const repeats = calls.filter((call) => call.outcome === 'knew the key').length;
   const seconds = secondsAt(outcome, timeline.at(-1)?.at_ms ?? 0).trim();
   const undecided = orders.filter(({ told }) => told === 'undecided').length;
+  const excused = new Set(outcome.excused.map(({ subject }) => subject)).size;
   const course = `${plan.nodes === 1 ? '1 node' : `${plan.nodes} nodes`}, ${plan.course}`;
-  const size = `${course}, ${orders.length} orders, ${undecided} undecided, ${repeats} repeated calls`;
+  const size = `${course}, ${orders.length} orders, ${undecided} undecided, ${excused} excused, ${repeats} repeated calls`;
   const problems = [...new Set(violations.map(({ rule }) => rule)), ...(failure?.split('\n', 1) ?? [])];
   return `seed ${plan.seed} ${hasPassed(outcome) ? 'passed' : `FAILED: ${problems.join(', ')}`} (${size}, ${seconds})`;
 }
@@ -30,7 +31,7 @@ function describeSubject(outcome: Outcome, name: string): string[] {
   const isAbout = ({ subject }: { subject: string }): boolean => subject === name;
   const order = outcome.orders.find(({ id }) => id === name);
   const calls = outcome.calls.filter(isAbout).filter((call) => call.outcome !== 'did not act');
-  const effects = outcome.ledger.filter(isAbout).map(({ effect }) => effect);
+  const effects = outcome.ledger.filter(isAbout).map(({ effect, undos = 0 }) => effect + ' (undone)'.repeat(undos));
   return [
     order === undefined ? `${name}:` : `Order ${name} in ${order.queue}, ${order.told}:`,
     ...outcome.violations.filter(isAbout).map(({ rule, effects }) => `  ${rule}: ${effects.join(', ')}`),

@@ -1,12 +1,13 @@
 /** The shop of one drill: its cluster, its programs and its providers. */
 import { ServeCluster } from '../../../harness/serve_cluster.js';
-import { type Client, createClient } from '../../../src/ts/client.js';
+import { type Client, createClient, type MessageStatus } from '../../../src/ts/client.js';
 import { outbox } from '../../../src/ts/postgres.js';
 import { until } from '../../support/waiting.js';
-import type { Entry } from './checker.js';
+import type { Aftermath, Entry } from './checker.js';
+import { SELECT_LEDGER } from './database.js';
 import { Providers } from './providers.js';
 import { COMMON_SETTINGS, DEAD_LETTER_QUEUES, QUEUES, type ShopQueue } from './queues.js';
-import type { Role } from './services/commands.js';
+import type { Order, Role } from './services/commands.js';
 import { LANGUAGES, type Language } from './services/service.js';
 import type { Site } from './site.js';
 
@@ -24,6 +25,13 @@ export class Shop {
   readonly providers: Providers;
   /** The operator's client. */
   readonly client: Client;
+  readonly aftermath: Aftermath = { history_lost: new Set(), undone_in_lost_time: new Set(), listed: new Set() };
+  /** The messages of the queue `parcels` that the latest `backup resume` has listed. */
+  listed_parcels: MessageStatus<Order>[] = [];
+  /** When the latest backup began, in milliseconds since the epoch. */
+  backup_ms = 0;
+  /** The version of the workflow `sell` in the programs that start. */
+  version = 1;
   /** The queues that the shop has added since it opened. */
   readonly #added = new Map<string, ShopQueue>();
 
@@ -57,9 +65,15 @@ export class Shop {
     await services[language].ask({ do: 'open', urls: this.cluster.urls, database, providers: this.providers.url });
     for (const { name, role } of [...DEAD_LETTER_QUEUES, ...QUEUES, ...this.#added.values()]) {
       if (role === undefined || !languagesOf(role).includes(language)) continue;
-      await services[language].ask({ do: 'work', queue: name, role });
+      await services[language].ask({ do: 'work', queue: name, role, version: role === 'sell' ? this.version : 0 });
     }
     if (language === 'node') await this.startRelay();
+  }
+
+  /** Closes a program, and starts it again. */
+  async restartProgram(language: Language): Promise<void> {
+    await this.site.services[language].ask({ do: 'close' });
+    await this.startProgram(language);
   }
 
   /** Deploys a release to all running programs. With `bug`, a claim's work commits after it writes that entry, and then fails. */
@@ -71,7 +85,7 @@ export class Shop {
   async addQueue(name: string, language: Language): Promise<void> {
     this.#added.set(name, { name, role: 'credit' });
     await this.declareAddedQueues();
-    await this.site.services[language].ask({ do: 'work', queue: name, role: 'credit' });
+    await this.site.services[language].ask({ do: 'work', queue: name, role: 'credit', version: 0 });
   }
 
   /** Creates those of the added queues that the cluster lacks, as an application does when it starts. */
@@ -98,8 +112,19 @@ export class Shop {
 
   /** What the providers and the shop's database have done. */
   async ledger(): Promise<Entry[]> {
-    const { rows } = await this.site.pool.query<Entry>('select effect, subject from effects');
+    const { rows } = await this.site.pool.query<Entry>(SELECT_LEDGER);
     return [...this.providers.ledger, ...rows];
+  }
+
+  /** The orders for which an undo has reached a provider or the database since a time. */
+  async undoneSince(since_ms: number): Promise<string[]> {
+    const { rows } = await this.site.pool.query('select subject from undos where created_at >= $1', [
+      new Date(since_ms),
+    ]);
+    const calls = this.providers.calls.filter(
+      ({ action_key, outcome, at_ms }) => action_key !== undefined && outcome === 'acted' && at_ms >= since_ms,
+    );
+    return [...calls, ...rows].map(({ subject }) => subject);
   }
 
   /** Closes the programs, whose processes can then serve another shop. */

@@ -4,8 +4,10 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { orderDuringFaultyDeployment, orderWithTroubledCommit, repairClaims } from './claims.js';
-import type { Customer } from './customer.js';
+import { type Customer, LONG_WAIT_MS } from './customer.js';
 import { ANY_TIME, type Phase, RUNNING } from './phases.js';
+import type { Provider, Trouble } from './providers.js';
+import { redrive, redriveFromStep } from './repairs.js';
 import { LANGUAGES } from './services/service.js';
 
 /** A part of a story, which nothing else interrupts. */
@@ -18,7 +20,6 @@ export interface Stage {
 
 /** Long enough for a backup and an approval, and short enough to pass before the restored cluster resumes. */
 const SHORT_WAIT_MS = 3_000;
-const LONG_WAIT_MS = 3_600_000;
 /** Separates a late approval from the deadline, because the cluster and PostgreSQL read their clocks at different times. */
 const MARGIN_MS = 100;
 /** The time that workers get to find a restored cluster. A slower worker hides a broken hold, but fails no drill. */
@@ -26,6 +27,8 @@ const RECONNECT_MS = 1_000;
 const BEFORE_LOSS: readonly Phase[] = ['kept', 'lost'];
 const CREDIT_PROVIDERS = ['charge', 'receipt'] as const;
 const PARCEL_PROVIDERS = ['charge', 'accounting', 'packing', 'label', 'receipt'] as const;
+/** While one of these is busy or refuses, a parcel cannot ship. */
+const BEFORE_SHIPMENT = ['charge', 'address', 'packing'] as const;
 
 const stage = (does: string, phases: readonly Phase[], run: Stage['run']): Stage => ({ does, phases, run });
 
@@ -47,10 +50,9 @@ export const STORIES: Readonly<Record<string, readonly Stage[]>> = {
     ),
   ],
   pushed: [
-    stage('orders, and the carrier fails after it has acted', RUNNING, async (customer) => {
-      await customer.place({ product: 'parcel', trouble: ['shipment', 'acts but reports a failure'] });
-      await customer.untilCalled('shipment');
-    }),
+    stage('orders, and the carrier fails after it has acted', RUNNING, (customer) =>
+      orderParcel(customer, 'shipment', 'acts but reports a failure'),
+    ),
   ],
   'double-click': [
     stage('commits one order twice', BEFORE_LOSS, async (customer) => {
@@ -149,8 +151,36 @@ export const STORIES: Readonly<Record<string, readonly Stage[]>> = {
     }),
   ],
   halfway: [
-    stage('orders, and a provider is busy', BEFORE_LOSS, (customer) => meetTrouble(customer, 'busy')),
-    stage('cancels halfway', ANY_TIME, (customer) => customer.cancel('undecided')),
+    stage('orders a parcel, and a provider is busy', BEFORE_LOSS, (customer) =>
+      orderParcel(customer, customer.random.pick([...BEFORE_SHIPMENT, 'label']), 'busy'),
+    ),
+    stage('cancels halfway', ANY_TIME, (customer) => customer.cancel('refunded')),
+  ],
+  wavering: [
+    stage('orders a parcel', ANY_TIME, (customer) => customer.place({ product: 'parcel' })),
+    stage('cancels, perhaps too late', ANY_TIME, (customer) => customer.cancel('undecided')),
+  ],
+  racing: [
+    stage('cancels a parcel as soon as a provider has been called', RUNNING, async (customer) => {
+      await customer.place({ product: 'parcel' });
+      await customer.untilCalled(customer.random.pick([...BEFORE_SHIPMENT, 'label', 'shipment']));
+      await customer.cancel('undecided');
+    }),
+  ],
+  unapproved: [
+    stage('orders a parcel that needs an approval', RUNNING, (customer) => customer.placeForApproval()),
+    stage('cancels instead', ANY_TIME, (customer) => customer.cancel('refunded')),
+  ],
+  'fed-up': [
+    stage('orders a parcel that uses up the attempts of a step', RUNNING, orderWithoutAddress),
+    stage('cancels the dead letter', ANY_TIME, (customer) => customer.cancel('refunded')),
+  ],
+  'on-its-way': [
+    stage('cancels a parcel whose carrier has failed after it has acted', RUNNING, async (customer) => {
+      await orderParcel(customer, 'shipment', 'acts but reports a failure');
+      await customer.cancel('confirmed');
+      await customer.untilRelayed();
+    }),
   ],
   // The receipt is still due at the restore, so it is missing if the abort takes effect then.
   'too-late': [
@@ -161,6 +191,32 @@ export const STORIES: Readonly<Record<string, readonly Stage[]>> = {
       await customer.untilRelayed();
     }),
     stage('can get the receipt', ['held'], (customer) => customer.repair('receipt')),
+  ],
+
+  refused: [
+    stage('orders a parcel, a provider refuses, and the shop refunds', RUNNING, async (customer) => {
+      await orderParcel(customer, customer.random.pick(BEFORE_SHIPMENT), 'refuses');
+      await customer.untilDead();
+    }),
+    stage('has the operator redrive the order', RUNNING, async (customer) => {
+      for (const provider of BEFORE_SHIPMENT) customer.repair(provider);
+      await redrive(customer.shop);
+    }),
+  ],
+  misaddressed: [
+    stage('orders a parcel that uses up the attempts of a step', RUNNING, orderWithoutAddress),
+    stage('has the operator redrive it from an earlier step', RUNNING, redriveFromStep),
+  ],
+  unrefunded: [
+    stage('cancels a parcel, and the bank refuses the refund', RUNNING, async (customer) => {
+      await customer.placeForApproval({ trouble: ['refund', 'refuses'] });
+      await customer.cancel('refunded');
+      await customer.untilDead();
+    }),
+    stage('has the operator redrive the refund', RUNNING, async (customer) => {
+      customer.repair('refund');
+      await redrive(customer.shop);
+    }),
   ],
 
   unlucky: [
@@ -223,6 +279,16 @@ async function meetTrouble(customer: Customer, trouble: 'busy' | 'acts but repor
   const provider = customer.random.pick(product === 'parcel' ? PARCEL_PROVIDERS : CREDIT_PROVIDERS);
   await customer.place({ product, trouble: [provider, trouble] });
   await customer.untilCalled(provider);
+}
+
+async function orderParcel(customer: Customer, provider: Provider, trouble: Trouble): Promise<void> {
+  await customer.place({ product: 'parcel', trouble: [provider, trouble] });
+  await customer.untilCalled(provider);
+}
+
+async function orderWithoutAddress(customer: Customer): Promise<void> {
+  await orderParcel(customer, 'address', 'is down');
+  await customer.untilDead();
 }
 
 async function orderWithoutStock(customer: Customer): Promise<void> {

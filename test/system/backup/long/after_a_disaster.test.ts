@@ -72,7 +72,11 @@ async function startShop(t: ExecutionContext): Promise<Shop> {
     const name = `${action} ${order.id}`;
     calls.set(name, [...(calls.get(name) ?? []), key]);
   };
-  const bank = { charge: provide('charge'), refund: provide('refund') };
+  function refundIfCharged(action_key: string, key: string): void {
+    for (const [name, keys] of calls)
+      if (keys.includes(action_key)) provide('refund')({ id: name.replace('charge ', '') }, key);
+  }
+  const bank = { charge: provide('charge'), refundIfCharged };
   const program = startProgram({ outbox, client, pool, bank, carrier: { ship: provide('ship') } });
 
   async function commit(write: (tx: pg.PoolClient) => Promise<unknown>): Promise<void> {

@@ -20,8 +20,10 @@ export interface Target {
 
 /**
  * What a worker does with an order. Go has no workflows, so it lacks `sell` and `pack`.
- * - `sell`: charges, books, waits for an approval, has the parcel packed and shipped, and sends the follow-ups.
- * - `pack`: packs, and waits for a label.
+ * - `sell`: charges, books, checks the address, waits for an approval, has the parcel packed and shipped, and sends the
+ *   follow-ups. The charge, the booking and the packing have undos, and the shipment is final. Each version renames the
+ *   step of the charge.
+ * - `pack`: packs, with an undo, and waits for a label. Its result is the key of the packing.
  * - `credit`: charges, and sends the follow-ups.
  * - `receipt`: mails a receipt, and writes points and a statement to the database in one claim.
  * - `payout`: pays for the time of a schedule's run.
@@ -35,11 +37,14 @@ export type Role = 'sell' | 'pack' | 'credit' | 'receipt' | 'payout' | 'accounti
  */
 export type Command =
   | { readonly do: 'open'; readonly urls: readonly string[]; readonly database: string; readonly providers: string }
-  | { readonly do: 'work'; readonly queue: string; readonly role: Role }
+  | { readonly do: 'work'; readonly queue: string; readonly role: Role; readonly version: number }
   | { readonly do: 'deploy'; readonly bug: Entry | undefined }
   | { readonly do: 'send'; readonly queue: string; readonly dedup_id: string; readonly order: Order }
   | ({ readonly do: 'cancel' | 'approve' } & Target)
   | { readonly do: 'start_relay' | 'stop_relay' | 'close' };
+
+/** The reason of the dead letter of an order that was not approved in time. */
+export const EXPIRED = 'the order has expired';
 
 /** The answer to a command. */
 export interface Answer {

@@ -6,7 +6,7 @@ import { type Client, type Message, NonRetryableError } from '../../../../src/ts
 import { inbox, outbox } from '../../../../src/ts/postgres.js';
 import type { Effect, Entry } from '../checker.js';
 import type { Provider } from '../providers.js';
-import type { Order, Role } from './commands.js';
+import { EXPIRED, type Order, type Role } from './commands.js';
 
 /** What the handlers work with. `providers` is a URL. */
 export interface Connections {
@@ -18,14 +18,19 @@ export interface Connections {
 }
 
 const BUSY_MS = 250;
-const WAIT_FOR_REDRIVE = { onDeadChild: 'wait' } as const;
+const ADDRESS_RETRY = { maxAttempts: 2, backoffMinMs: 20, backoffMaxMs: 20 };
 
-/** Returns the handler of a role. */
-export function handlerOf(role: Role, connections: Connections): (message: Message<Order>) => Promise<unknown> {
+/** Returns the handler of a role, as the release with this version has it. */
+export function handlerOf(
+  role: Role,
+  version: number,
+  connections: Connections,
+): (message: Message<Order>) => Promise<unknown> {
   return (message) => {
     const job = new Job(connections, message);
-    if (role === 'sell' || role === 'pack' || role === 'credit' || role === 'receipt') return job[role]();
-    if (role === 'payout') return job.call(role, message.idempotencyKey, message.headers['scheduled-for']);
+    if (role === 'sell') return job.sell(version);
+    if (role === 'pack' || role === 'credit' || role === 'receipt') return job[role]();
+    if (role === 'payout') return job.call(role, message.idempotencyKey, { id: message.headers['scheduled-for'] });
     return job.call(role, message.idempotencyKey);
   };
 }
@@ -55,30 +60,47 @@ class Job {
     this.#message = message;
   }
 
-  async sell(): Promise<void> {
+  async sell(version: number): Promise<void> {
     const { body: order, step } = this.#message;
     const { client, pool } = this.#connections;
     if (!(await this.call('stock', ''))) return;
-    await this.#callInStep('charge');
-    await step.run('book', () =>
-      inbox.claim(pool, this.#message, async (tx) => {
-        await this.#write(tx, 'booking');
-        await outbox.send(tx, client.queue('accounts'), order);
-      }),
+    // A release knows the names of the earlier versions, but not those of later ones.
+    await this.#callWithUndo(`charge ${Math.min(step.version, version)}`, 'charge', 'refund');
+    await step.run(
+      'book',
+      ({ idempotencyKey }) =>
+        inbox.claim(pool, this.#message, async (tx) => {
+          await this.#write(tx, 'booking', idempotencyKey);
+          await outbox.send(tx, client.queue('accounts'), order);
+        }),
+      {
+        undo: ({ actionKey }) =>
+          inbox.claim(pool, this.#message, async (tx) => {
+            await tx.query('insert into undos (subject, action_key) values ($1, $2)', [order.id, actionKey]);
+          }),
+      },
     );
+    await step.run('address', () => this.call('address', ''), { retry: ADDRESS_RETRY });
     if (order.expires_at_ms !== undefined) {
       const timeoutMs = Math.max(1, order.expires_at_ms - Date.now());
-      if (!(await step.waitFor('approved', { timeoutMs }))) return this.#callInStep('expiry');
+      if (!(await step.waitFor('approved', { timeoutMs }))) {
+        await step.run('expiry', ({ idempotencyKey }) => this.call('expiry', idempotencyKey));
+        throw new NonRetryableError(EXPIRED);
+      }
     }
-    await step.invoke('pack', client.queue('packing'), order, WAIT_FOR_REDRIVE);
-    await step.spawn('ship', client.queue('shipments'), [{ body: order }]);
+    await step.invoke('pack', client.queue('packing'), order, {
+      // A child without a result has undone its own steps.
+      undo: ({ value, idempotencyKey }) => value && this.call('unpacking', idempotencyKey, { action_key: value }),
+    });
+    await step.invoke('ship', client.queue('shipments'), order, { final: true });
     this.#followUp();
   }
 
-  async pack(): Promise<void> {
+  async pack(): Promise<string> {
     const { body: order, step } = this.#message;
-    await this.#callInStep('packing');
-    await step.invoke('label', this.#connections.client.queue('labels'), order, WAIT_FOR_REDRIVE);
+    const key = await this.#callWithUndo('packing', 'packing', 'unpacking');
+    await step.invoke('label', this.#connections.client.queue('labels'), order, { onDeadChild: 'wait' });
+    return key;
   }
 
   async credit(): Promise<void> {
@@ -94,24 +116,34 @@ class Job {
   }
 
   /** Resolves to false if the provider is busy, and the message is postponed. */
-  async call(provider: Provider, key: string, id = this.#message.body.id): Promise<boolean> {
+  async call(provider: Provider, key: string, fields: object = {}): Promise<boolean> {
     const options = { method: 'POST', headers: { 'idempotency-key': key, caller: 'node' } };
-    const sent = request(`${this.#connections.providers}/${provider}`, options).end(JSON.stringify({ id }));
+    const body = JSON.stringify({ id: this.#message.body.id, ...fields });
+    const sent = request(`${this.#connections.providers}/${provider}`, options).end(body);
     const [response] = await once(sent, 'response');
     response.resume();
     if (response.statusCode === 422) throw new NonRetryableError(`${provider} has failed`);
+    if (response.statusCode === 503) throw new Error(`${provider} is down`);
     if (response.statusCode === 429) await this.#message.postpone(BUSY_MS);
     return response.statusCode !== 429;
   }
 
-  async #callInStep(provider: Provider): Promise<void> {
-    await this.#message.step.run(provider, ({ idempotencyKey }) => this.call(provider, idempotencyKey));
+  /** Resolves to the key of the call. */
+  #callWithUndo(name: string, provider: Provider, undoer: Provider): Promise<string> {
+    return this.#message.step.run(
+      name,
+      async ({ idempotencyKey }) => {
+        await this.call(provider, idempotencyKey);
+        return idempotencyKey;
+      },
+      { undo: ({ actionKey, idempotencyKey }) => this.call(undoer, idempotencyKey, { action_key: actionKey }) },
+    );
   }
 
-  async #write(tx: pg.PoolClient, effect: Effect): Promise<void> {
+  async #write(tx: pg.PoolClient, effect: Effect, key?: string): Promise<void> {
     const { bug } = this.#connections;
     const subject = this.#message.body.id;
-    await tx.query('insert into effects (effect, subject) values ($1, $2)', [effect, subject]);
+    await tx.query('insert into effects values ($1, $2, $3)', [effect, subject, key]);
     if (bug?.effect === effect && bug.subject === subject) {
       await tx.query('commit');
       throw new Error('the faulty release has failed after its commit');

@@ -19,12 +19,13 @@ async function run(command: Command): Promise<Answer> {
   assert(connections !== undefined, 'the first command is open');
   const { client, pool } = connections;
   switch (command.do) {
-    case 'work':
+    case 'work': {
+      const { queue, role, version } = command;
       // No handler blocks the event loop.
-      client
-        .queue<Order>(command.queue)
-        .work(handlerOf(command.role, connections), { concurrency: 4, leaseThread: false });
+      const options = { concurrency: 4, leaseThread: false, version };
+      client.queue<Order>(queue).work(handlerOf(role, version, connections), options);
       break;
+    }
     case 'deploy':
       connections.bug = command.bug;
       break;

@@ -15,6 +15,7 @@ import phxqueue
 from phxqueue import postgres
 
 BUSY_MS = 250
+ADDRESS_RETRY = {"max_attempts": 2, "backoff_min_ms": 20, "backoff_max_ms": 20}
 
 
 class Shop:
@@ -30,8 +31,10 @@ class Shop:
         with self.pool.connection() as tx, tx.transaction():
             return work(tx)
 
-    def work(self, queue: str, role: str) -> None:
-        self.client.queue(queue).work(lambda message: Job(self, message).run(role), concurrency=4)
+    def work(self, queue: str, role: str, version: int) -> None:
+        self.client.queue(queue).work(
+            lambda message: Job(self, message).run(role, version), concurrency=4, version=version
+        )
 
     def deploy(self, bug: dict[str, str] | None = None) -> None:
         self.bug = bug
@@ -65,35 +68,52 @@ class Job:
         self.message = message
         self.order = message.body
 
-    def run(self, role: str) -> None:
-        if role in ("sell", "pack", "credit", "receipt"):
-            getattr(self, role)()
-        else:
-            subject = self.message.headers["scheduled-for"] if role == "payout" else None
-            self.call(role, self.message.idempotency_key, subject)
+    def run(self, role: str, version: int) -> object:
+        if role == "sell":
+            return self.sell(version)
+        if role in ("pack", "credit", "receipt"):
+            return getattr(self, role)()
+        subject = self.message.headers["scheduled-for"] if role == "payout" else self.order["id"]
+        return self.call(role, self.message.idempotency_key, id=subject)
 
-    def sell(self) -> None:
+    def sell(self, version: int) -> None:
         step = self.message.step
         if not self.call("stock", ""):
             return
-        self.call_in_step("charge")
-        step.run("book", lambda: postgres.claim(self.shop.pool, self.message, work=self.book))
+        self.call_with_undo(f"charge {min(step.version, version)}", "charge", "refund")
+        step.run(
+            "book",
+            lambda context: self.claim(lambda tx: self.book(tx, context.idempotency_key)),
+            undo=lambda context: self.claim(lambda tx: self.unbook(tx, context.action_key)),
+        )
+        step.run("address", lambda: self.call("address", ""), retry=ADDRESS_RETRY)
         if "expires_at_ms" in self.order:
             timeout_ms = max(1, self.order["expires_at_ms"] - int(time.time() * 1000))
             if not step.wait_for("approved", timeout_ms=timeout_ms):
-                self.call_in_step("expiry")
-                return
-        step.invoke("pack", "packing", self.order, on_dead_child="wait")
-        step.spawn("ship", "shipments", [{"body": self.order}])
+                step.run("expiry", lambda context: self.call("expiry", context.idempotency_key))
+                raise phxqueue.NonRetryableError("the order has expired")
+        step.invoke("pack", "packing", self.order, undo=self.unpack)
+        step.invoke("ship", "shipments", self.order, final=True)
         self.follow_up()
 
-    def book(self, tx: psycopg.Connection) -> None:
-        self.write(tx, "booking")
+    def claim(self, work: Callable[[psycopg.Connection], None]) -> object:
+        return postgres.claim(self.shop.pool, self.message, work=work)
+
+    def book(self, tx: psycopg.Connection, key: str) -> None:
+        self.write(tx, "booking", key)
         postgres.send(tx, self.shop.client.queue("accounts"), self.order)
 
-    def pack(self) -> None:
-        self.call_in_step("packing")
+    def unbook(self, tx: psycopg.Connection, action_key: str) -> None:
+        tx.execute("insert into undos (subject, action_key) values (%s, %s)", [self.order["id"], action_key])
+
+    def pack(self) -> str:
+        key = self.call_with_undo("packing", "packing", "unpacking")
         self.message.step.invoke("label", "labels", self.order, on_dead_child="wait")
+        return key
+
+    def unpack(self, context: Any) -> None:
+        if context.value:
+            self.call("unpacking", context.idempotency_key, action_key=context.value)
 
     def credit(self) -> None:
         if self.call("stock", "") and self.call("charge", self.message.idempotency_key):
@@ -101,32 +121,43 @@ class Job:
 
     def receipt(self) -> None:
         if self.call("receipt", self.message.idempotency_key):
-            postgres.claim(self.shop.pool, self.message, work=self.add_points)
+            self.claim(self.add_points)
 
     def add_points(self, tx: psycopg.Connection) -> None:
         self.write(tx, "points")
         self.write(tx, "statement")
 
-    def call(self, provider: str, key: str, subject: str | None = None) -> bool:
+    def call(self, provider: str, key: str, **fields: str) -> bool:
         """Returns False if the provider is busy, and the message is postponed."""
         connection = http.client.HTTPConnection(self.shop.providers)
         try:
-            body = json.dumps({"id": subject or self.order["id"]})
+            body = json.dumps({"id": self.order["id"], **fields})
             connection.request("POST", f"/{provider}", body, {"idempotency-key": key, "caller": "python"})
             status = connection.getresponse().status
         finally:
             connection.close()
         if status == 422:
             raise phxqueue.NonRetryableError(f"{provider} has failed")
+        if status == 503:
+            raise RuntimeError(f"{provider} is down")
         if status == 429:
             self.message.postpone(BUSY_MS)
         return status != 429
 
-    def call_in_step(self, provider: str) -> None:
-        self.message.step.run(provider, lambda context: self.call(provider, context.idempotency_key))
+    def call_with_undo(self, name: str, provider: str, undoer: str) -> str:
+        """Returns the key of the call."""
 
-    def write(self, tx: psycopg.Connection, effect: str) -> None:
-        tx.execute("insert into effects (effect, subject) values (%s, %s)", [effect, self.order["id"]])
+        def act(context: Any) -> str:
+            self.call(provider, context.idempotency_key)
+            return context.idempotency_key
+
+        def undo(context: Any) -> None:
+            self.call(undoer, context.idempotency_key, action_key=context.action_key)
+
+        return self.message.step.run(name, act, undo=undo)
+
+    def write(self, tx: psycopg.Connection, effect: str, key: str | None = None) -> None:
+        tx.execute("insert into effects values (%s, %s, %s)", [effect, self.order["id"], key])
         if self.shop.bug == {"effect": effect, "subject": self.order["id"]}:
             tx.execute("commit")
             raise RuntimeError("the faulty release has failed after its commit")
