@@ -70,7 +70,10 @@ const options = readOptions({
   options: { items: '10000', window: '100', rounds: '3', only: 'undos,peers', checkout: '' },
   parts: ['undos', 'checkout', 'peers'],
 });
-if (options?.runs('undos')) await startAndCompare([variant({ has_undos: true }), variant({})], UNDO_GOAL, options);
+if (options?.runs('undos')) {
+  const settings = { stableKeys: true };
+  await startAndCompare([variant({ has_undos: true, settings }), variant({ settings })], UNDO_GOAL, options);
+}
 if (options?.runs('checkout')) {
   const checkout = options.text('checkout');
   if (checkout === null) throw new Error('the part checkout needs --checkout DIR');
