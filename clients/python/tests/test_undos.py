@@ -100,6 +100,7 @@ def test_an_abort_that_the_handler_has_missed_still_undoes(flow, shop, form, end
     assert flow.run(handle, form, attempts=1)["outcome"] == "aborted"
     assert shop.log == ["charge", "refund"]
     flow.close()
+    assert flow.dead_letters == []
     assert flow.errors == [] or end in ("ack", "raise")
 
 
