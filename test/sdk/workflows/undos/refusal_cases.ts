@@ -120,9 +120,9 @@ export function refusalCases(url: string): void {
   for (const final of [false, true]) {
     test(`a refused child starts its parent's undos${final ? ', although its invoke is final' : ''}`, async (t) => {
       const shop = await openShop(t, url);
-      const parcels = await shop.newQueue();
-      parcels.work(refuse, { onError: () => undefined });
-      shop.work(({ step }) => shop.run(step, 'charge').then(() => step.invoke('ship', parcels, 1, { final })));
+      const shipments = await shop.newQueue();
+      shipments.work(refuse, { onError: () => undefined });
+      shop.work(({ step }) => shop.run(step, 'charge').then(() => step.invoke('ship', shipments, 1, { final })));
       t.is(await shop.end(), 'dead_lettered: charge -charge');
     });
   }
@@ -135,23 +135,23 @@ export function refusalCases(url: string): void {
   for (const [cause, end] of Object.entries(DEAD_CHILDREN)) {
     test(`a parent waits for a child that is dead because of ${cause}`, async (t) => {
       const shop = await openShop(t, url, { strict: true }, { keepResults: true });
-      const parcels = await shop.newQueue();
+      const shipments = await shop.newQueue();
       let is_down = true;
-      parcels.work((message) => (is_down ? end(message) : shop.ledger.push('ship')), { onError: () => undefined });
-      shop.work(({ step }) => shop.run(step, 'charge').then(() => step.invoke('ship', parcels, 1)));
+      shipments.work((message) => (is_down ? end(message) : shop.ledger.push('ship')), { onError: () => undefined });
+      shop.work(({ step }) => shop.run(step, 'charge').then(() => step.invoke('ship', shipments, 1)));
       await until('the child is dead', async () => (await shop.status())?.deadChildren === 1);
       is_down = false;
-      await parcels.redriveDeadLetters({ all: true });
+      await shipments.redriveDeadLetters({ all: true });
       t.is(await shop.end(), 'acknowledged: charge ship');
     });
   }
 
   test("with onDeadChild: 'fail', a child's used-up attempts undo nothing", async (t) => {
     const shop = await openShop(t, url);
-    const parcels = await shop.newQueue();
-    parcels.work(fail, { onError: () => undefined });
+    const shipments = await shop.newQueue();
+    shipments.work(fail, { onError: () => undefined });
     shop.work(({ step }) =>
-      shop.run(step, 'charge').then(() => step.invoke('ship', parcels, 1, { onDeadChild: 'fail' })),
+      shop.run(step, 'charge').then(() => step.invoke('ship', shipments, 1, { onDeadChild: 'fail' })),
     );
     t.is(await shop.end(), 'dead_lettered: charge');
   });

@@ -9,7 +9,7 @@ import { missingUndoError } from '../workflows/undos/undo_run.js';
 const POSTPONE_MS = 5_000;
 
 /** Finds such deliveries for one worker. */
-export class Obstacles {
+export class WorkflowCheck {
   readonly #source: { readonly session: Session; readonly queue: string };
   readonly #version: number;
   readonly #is_batch: boolean;
