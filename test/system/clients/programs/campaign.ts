@@ -35,6 +35,8 @@ export interface Plan extends Dialect {
   readonly is_second_old?: boolean;
   /** Whether the second worker begins each `catch` with one more step. */
   readonly has_deployment?: boolean;
+  /** Whether both workers have strict clients. */
+  readonly is_strict?: boolean;
 }
 
 /** What a campaign has seen. */
@@ -89,6 +91,7 @@ export async function runCampaign(t: ExecutionContext, url: string, plan: Plan):
     concurrency: CONCURRENCY,
     timeout_ms: plan.is_second_old ? 0 : HANDLER_TIMEOUT_MS,
     ...(plan.has_new_calls && { on_abort: 'throw' }),
+    ...(plan.is_strict && { strict: true }),
   };
   // Only the first worker meets the full disk. The second one uses the stream, which the proxy does not pass.
   const start = (at: 0 | 1): WorkerProcess => {

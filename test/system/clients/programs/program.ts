@@ -10,14 +10,18 @@ import type { Random } from '../../../support/random.js';
  */
 export type Failing = 'never' | 'sometimes' | 'always' | 'finally' | 'when_stopped';
 
-/** A call of a step. */
+/** The option that a step has: `undo` or `final`. */
+export type Declaration = 'undo' | 'final';
+
+/** A call of a step. The action of an `effect`, and every undo, is a request to the providers of undos/providers.ts. */
 export type StepStatement = { readonly name: string } & (
   | { op: 'run'; ms: number; fails: Failing; retry?: number; timeout_ms?: number; abortable?: boolean }
+  | { op: 'effect'; declares?: Declaration; retry?: number; is_always_refused?: boolean }
   | { op: 'sleep' | 'sleep_until' | 'wait_for'; ms: number }
   | { op: 'wait_for_any'; ms: number; signals: readonly string[] }
   | { op: 'spawn'; count: number; body?: Program; on_dead_child?: 'wait' }
   | { op: 'join'; spawn?: string }
-  | { op: 'invoke'; body: number | Program; on_dead_child?: 'wait' }
+  | { op: 'invoke'; body: number | Program; on_dead_child?: 'wait'; declares?: Declaration }
 );
 
 /** A part of a handler, which gives an integer. */
@@ -37,6 +41,16 @@ export interface Program {
   readonly rounds: number;
   /** The parent's worker adds this to the program of a child. */
   readonly origin?: Origin;
+  /** Names a program with undos. Its children get a `sender` instead of an `origin`. */
+  readonly label?: string;
+  readonly sender?: Sender;
+}
+
+/** The call that has sent a child, in terms that a replay does not change. `work` is the parent's idempotency key. */
+export interface Sender {
+  readonly work: string;
+  readonly round: number;
+  readonly step: string;
 }
 
 /** The call that has sent a child. */
@@ -69,6 +83,10 @@ export interface WorkerEvent {
   /** For a `start`: the origin of a child, and the message's header `operations`, which saga_campaign.ts sets. */
   readonly origin?: Origin | null | undefined;
   readonly operations?: number;
+  /** For the `start` of a program with undos: its fields, and the message's idempotency key. */
+  readonly label?: string | undefined;
+  readonly sender?: Sender | null | undefined;
+  readonly work?: string;
   /** For an `error`: whether the call is anything but a `run` without `retry`. */
   readonly may_suspend?: boolean;
   /** For a `begin`: the option of its step. */
@@ -82,6 +100,8 @@ export interface WorkerOptions {
   readonly on_abort?: 'throw';
   /** Whether the worker has the deployment that adds a step to each `catch`. */
   readonly is_deployed: boolean;
+  readonly strict?: boolean;
+  readonly providers_url?: string;
 }
 
 /** What the programs may use. */

@@ -5,6 +5,7 @@ once, as coroutines. With the blocking client they never yield.
 """
 
 import asyncio
+import http.client
 import inspect
 import itertools
 import json
@@ -16,14 +17,18 @@ import sys
 import threading
 import time
 import types
+from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 
 import phxqueue
 from phxqueue._workflows.errors import to_record
 
 CLOSE_MS = 20_000
+REQUESTS_MAX = 64
 form, url, queue_name, children, options = *sys.argv[1:5], json.loads(sys.argv[5])
 is_deployed = options.pop("is_deployed")
+strict = options.pop("strict", False)
+providers_url = options.pop("providers_url", None)
 run_numbers = itertools.count(1)
 output_lock = threading.Lock()
 
@@ -57,6 +62,20 @@ def write(**event):
         sys.stdout.flush()
 
 
+def post(request):
+    connection = http.client.HTTPConnection(providers_url.removeprefix("http://"))
+    try:
+        connection.request("POST", "/", json.dumps(request))
+        response = connection.getresponse()
+        if response.status == 422:
+            raise phxqueue.NonRetryableError("planned refusal")
+        if response.status != 200:
+            raise OSError("planned failure")
+        return int(response.read())
+    finally:
+        connection.close()
+
+
 async def finish(started):
     return await started if inspect.isawaitable(started) else started
 
@@ -77,7 +96,8 @@ class Run:
 
     async def program(self):
         operations = int(self.message.headers.get("operations", 0))
-        write(event="start", origin=self.message.body.get("origin"), operations=operations, **self.fields)
+        of_body = {key: self.message.body.get(key) for key in ("origin", "label", "sender")}
+        write(event="start", operations=operations, work=self.message.idempotency_key, **of_body, **self.fields)
         last = await self.block(self.message.body["statements"], "", self.carried["last"])
         while branches := [branch for branch in self.branches if not branch.done()]:
             await asyncio.gather(*branches, return_exceptions=True)
@@ -162,12 +182,21 @@ class Run:
         step, ms = self.step, statement.get("ms")
         given = {key: statement[key] for key in ("timeout_ms", "abortable", "on_dead_child") if key in statement}
         body = statement.get("body", 1)
-        if isinstance(body, dict):
+        if isinstance(body, dict) and "label" in body:
+            sender = {"work": self.message.idempotency_key, "round": self.fields["round"], "step": name}
+            body = {"sender": sender, **body}
+        elif isinstance(body, dict):
             body = {"origin": {"step": name, **self.fields}, **body}
+        if statement.get("declares") == "undo":
+            given["undo"] = self.request(name, is_undo=True)
+        if statement.get("declares") == "final":
+            given["final"] = True
+        attempts = statement.get("retry")
+        retry = attempts and {"max_attempts": attempts, "backoff_min_ms": 1, "backoff_max_ms": 20}
         match statement["op"]:
+            case "effect":
+                return await finish(step.run(name, self.request(name), retry=retry, **given))
             case "run":
-                attempts = statement.get("retry")
-                retry = attempts and {"max_attempts": attempts, "backoff_min_ms": 1, "backoff_max_ms": 20}
                 action = self.action(statement, name)
                 return await finish(step.run(name, action, retry=retry, **given))
             case "sleep":
@@ -187,6 +216,17 @@ class Run:
             case "invoke":
                 return await finish(step.invoke(name, children, body, **given))
         return last
+
+    def request(self, name, is_undo=False):
+        def blocking(context):
+            of_undo = {"action_key": context.action_key, "value": context.value} if is_undo else {}
+            label = self.message.body["label"]
+            return post({"label": label, "step": name, "key": context.idempotency_key, **of_undo, **self.fields})
+
+        async def awaiting(context):
+            return await asyncio.to_thread(blocking, context)
+
+        return awaiting if form == "async" else blocking
 
     def action(self, statement, name):
         def begin(context):
@@ -258,7 +298,7 @@ def exit_with_input():
 
 
 def work():
-    client = phxqueue.connect(url)
+    client = phxqueue.connect(url, strict=strict)
     client.queue(queue_name).work(handle, on_error=on_error, **options)
     write(event="ready")
     signal.sigwait([signal.SIGTERM])
@@ -268,7 +308,8 @@ def work():
 async def work_async():
     stop = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
-    client = await phxqueue.connect_async(url)
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(REQUESTS_MAX))
+    client = await phxqueue.connect_async(url, strict=strict)
     client.queue(queue_name).work(handle_async, on_error=on_error, **options)
     write(event="ready")
     await stop.wait()

@@ -3,12 +3,14 @@ import { randomInt } from 'node:crypto';
 import { writeSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import type * as Sdk from '../../../../src/ts/client.js';
-import type { Block, Program, Statement, StepStatement, WorkerEvent, WorkerOptions } from './program.js';
+import type { Block, Declaration, Program, Statement, StepStatement, WorkerEvent, WorkerOptions } from './program.js';
+import type { ProviderRequest } from './undos/history.js';
 
 const [, , module = '', url = '', queue = '', children_queue = '', options_json = ''] = process.argv;
 const options: WorkerOptions = JSON.parse(options_json);
 const { connect, NonRetryableError }: typeof Sdk = await import(module);
-const client = await connect(url, { logger: { debug() {}, info() {}, warn() {}, error() {} } });
+const logger = { debug() {}, info() {}, warn() {}, error() {} };
+const client = await connect(url, { logger, ...(options.strict && { strict: true }) });
 const children = client.queue<number | Program, number | Program, number>(children_queue);
 let runs = 0;
 
@@ -46,8 +48,10 @@ class Run {
   }
 
   async #main(): Promise<number> {
-    const { body, step, headers } = this.#message;
-    print({ event: 'start', origin: body.origin, operations: Number(headers['operations'] ?? 0), ...this.#labels });
+    const { body, step, headers, idempotencyKey: work } = this.#message;
+    const { origin, label, sender } = body;
+    const operations = Number(headers['operations'] ?? 0);
+    print({ event: 'start', origin, operations, label, sender, work, ...this.#labels });
     const { round } = this.#labels;
     const last = await this.#block(body.statements, '', step.carried?.last ?? 0);
     while (this.#branches.length > 0) await Promise.allSettled(this.#branches.splice(0));
@@ -117,12 +121,16 @@ class Run {
     const { step } = this.#message;
     const name = statement.name + suffix;
     const waiting = 'on_dead_child' in statement ? { onDeadChild: statement.on_dead_child } : undefined;
+    const attempts = 'retry' in statement ? statement.retry : undefined;
+    const retry = attempts === undefined ? undefined : { maxAttempts: attempts, backoffMinMs: 1, backoffMaxMs: 20 };
+    const declared = 'declares' in statement ? this.#declare(name, statement.declares) : undefined;
     switch (statement.op) {
+      case 'effect':
+        return step.run(name, ({ idempotencyKey: key }) => this.#request({ step: name, key }), { retry, ...declared });
       case 'run': {
-        const retry = statement.retry && { maxAttempts: statement.retry, backoffMinMs: 1, backoffMaxMs: 20 };
         const action = (context: Sdk.StepContext) => this.#act(statement, name, context);
         const protection = statement.abortable === false && { abortable: false };
-        return step.run(name, action, { retry: retry || undefined, timeoutMs: statement.timeout_ms, ...protection });
+        return step.run(name, action, { retry, timeoutMs: statement.timeout_ms, ...protection });
       }
       case 'sleep':
         return step.sleep(name, statement.ms).then(() => last);
@@ -142,12 +150,31 @@ class Run {
       case 'join':
         return (await step.join(name, statement.spawn ? { spawn: statement.spawn + suffix } : {})).acknowledged;
       case 'invoke':
-        return step.invoke(name, children, this.#toChild(name, statement.body), waiting);
+        return step.invoke(name, children, this.#toChild(name, statement.body), { ...waiting, ...declared });
     }
   }
 
   #toChild(step: string, body: number | Program = 1): number | Program {
-    return typeof body === 'number' ? body : { origin: { step, ...this.#labels }, ...body };
+    if (typeof body === 'number') return body;
+    if (body.label === undefined) return { origin: { step, ...this.#labels }, ...body };
+    return { sender: { work: this.#message.idempotencyKey, round: this.#labels.round, step }, ...body };
+  }
+
+  #declare(step: string, declaration: Declaration | undefined) {
+    if (declaration !== 'undo') return { final: declaration === 'final' };
+    return {
+      undo: ({ idempotencyKey, actionKey, value }: Sdk.UndoContext<number>) =>
+        this.#request({ step, key: idempotencyKey, action_key: actionKey, value }),
+    };
+  }
+
+  async #request(fields: Omit<ProviderRequest, 'id' | 'run' | 'round' | 'label'>): Promise<number> {
+    const body = JSON.stringify({ label: this.#message.body.label, ...fields, ...this.#labels });
+    const response = await fetch(options.providers_url ?? '', { method: 'POST', body });
+    const text = await response.text();
+    if (response.status === 422) throw new NonRetryableError('planned refusal');
+    if (!response.ok) throw new Error('planned failure');
+    return Number(text);
   }
 
   async #act(

@@ -41,6 +41,10 @@ export class WorkerProcess {
     lines.on('line', (line) => onEvent({ process: this, ...JSON.parse(line) }));
   }
 
+  get pid(): number | undefined {
+    return this.#child.pid;
+  }
+
   async stop(): Promise<void> {
     this.#child.kill('SIGTERM');
     const [status] = await this.#closed;

@@ -1,4 +1,4 @@
-/** The checker of effects names the rule that each planted bug breaks. */
+/** The checkers of sagas and of undos name the rule that each planted bug breaks. */
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
@@ -10,6 +10,8 @@ import { TEST_TIMEOUT_MS } from '../../../../support/waiting.js';
 import { findWrongEffects, type History } from '../effects.js';
 import { SAGA_MUTANTS } from '../mutants.js';
 import { runSagas } from '../saga_campaign.js';
+import { runTrees } from '../undos/campaign.js';
+import { UNDO_MUTANTS } from '../undos/mutants.js';
 import { nodeWorker } from '../worker_process.js';
 
 const WAVES_MAX = 100;
@@ -18,16 +20,35 @@ import runpy
 from phxqueue._workflows.workflow import Workflow
 Workflow._stop_at_loss = lambda *_: False
 runpy.run_path("test/system/clients/programs/worker.py", run_name="__main__")`;
+const PYTHON_UNDO_MUTANT = `
+import runpy
+from phxqueue._workflows import undoer
+undoer.is_refusal = lambda _: True
+runpy.run_path("test/system/clients/programs/worker.py", run_name="__main__")`;
 
-async function assertCaught(t: ExecutionContext, checkout: string, command: string[], violation: RegExp) {
+/** Starts a node of a checkout, and resolves to its URL. */
+async function startNodeOf(t: ExecutionContext, checkout: string): Promise<string> {
   t.timeout(10 * TEST_TIMEOUT_MS);
   const { startServer }: typeof Testing = await import(pathToFileURL(join(checkout, 'dist/src/ts/testing.js')).href);
   const server = await startServer();
   t.teardown(server.stop);
-  const isEnough = (history: History) => findWrongEffects(history).some((finding) => violation.test(finding));
+  return server.url;
+}
+
+async function assertTreesCatch(t: ExecutionContext, checkout: string, command: string[], wanted: RegExp) {
+  const plan = { seed: SEED, command, has_branches: false, waves: WAVES_MAX, wanted };
+  const { histories, violations } = await runTrees(t, await startNodeOf(t, checkout), plan);
+  t.log(`${histories.length} waves`);
   t.true(
-    isEnough(await runSagas(t, server.url, { seed: SEED, command, has_branches: false, waves: WAVES_MAX, isEnough })),
+    violations.some((violation) => wanted.test(violation)),
+    violations.join('\n'),
   );
+}
+
+async function assertCaught(t: ExecutionContext, checkout: string, command: string[], violation: RegExp) {
+  const url = await startNodeOf(t, checkout);
+  const isEnough = (history: History) => findWrongEffects(history).some((finding) => violation.test(finding));
+  t.true(isEnough(await runSagas(t, url, { seed: SEED, command, has_branches: false, waves: WAVES_MAX, isEnough })));
 }
 
 for (const mutant of SAGA_MUTANTS) {
@@ -39,4 +60,15 @@ for (const mutant of SAGA_MUTANTS) {
 
 (HAS_PYTHON ? test.serial : test.serial.skip)('a lost lease fails a call in Python', (t) =>
   assertCaught(t, '.', [PYTHON, '-c', PYTHON_MUTANT, 'sync'], /^catch without a cause:/),
+);
+
+for (const mutant of UNDO_MUTANTS) {
+  test.serial(`undos: ${mutant.name}`, (t) => {
+    const checkout = copyProject(t, mutant);
+    return assertTreesCatch(t, checkout, nodeWorker(checkout), mutant.violation);
+  });
+}
+
+(HAS_PYTHON ? test.serial : test.serial.skip)('undos: Python takes used-up attempts for a refusal', (t) =>
+  assertTreesCatch(t, '.', [PYTHON, '-c', PYTHON_UNDO_MUTANT, 'sync'], /^undo without a cause:/),
 );

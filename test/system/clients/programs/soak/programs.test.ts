@@ -36,7 +36,7 @@ function assertCommonRules(t: ExecutionContext, { events, statuses }: Report): v
   const unexpected = statuses.filter(({ state, reason = '' }) => state === 'dead' && !EXPECTED_REASON.test(reason));
   t.deepEqual(unexpected, []);
   t.deepEqual(
-    events.filter(({ code }) => code === 'workflow_diverged'),
+    events.filter(({ code }) => code === 'workflow_diverged' || code === 'steps_changed'),
     [],
   );
 }
@@ -47,6 +47,15 @@ for (const { name, command, has_branches, can_run } of CLIENTS) {
     t.timeout(5 * TEST_TIMEOUT_MS);
     const plan = { seed: SEED, commands: [command, command], has_branches, has_new_calls: true, ...SIZE } as const;
     const report = await runCampaign(t, url, { has_error_fields: true, ...plan });
+    t.deepEqual(findDifferentPaths(report.events), []);
+    assertCommonRules(t, report);
+  });
+
+  declare(`${name}: a strict worker takes no unchanged handler for one whose steps have changed`, async (t) => {
+    t.timeout(5 * TEST_TIMEOUT_MS);
+    const dialect = { has_branches, has_new_calls: true, has_error_fields: true };
+    const plan = { seed: SEED, commands: [command, command], is_strict: true, ...dialect, ...SIZE } as const;
+    const report = await runCampaign(t, url, { ...plan, waves: 6 });
     t.deepEqual(findDifferentPaths(report.events), []);
     assertCommonRules(t, report);
   });
