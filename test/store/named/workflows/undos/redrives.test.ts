@@ -147,3 +147,20 @@ test('the replay of an acknowledged workflow undoes nothing, unless it has new k
   await renewed.steps('charge');
   t.deepEqual(await renewed.undoAll('no stock'), ['charge', 'dead: no stock']);
 });
+
+test('a replay leaves out a replayed workflow while a redrive from a step undoes it', async (t) => {
+  const { order, next, replay, redrive } = await startUndos(t);
+  await order.steps('charge', 'book');
+  await order.ack();
+  await replay();
+  const again = await next();
+  await again.steps('charge', 'book');
+  await again.nack({ dead: true });
+  await redrive('charge');
+  const undoing = await next();
+  await undoing.undo();
+  await undoing.undone('book');
+  await replay();
+  t.deepEqual(await undoing.undoAll(), ['charge', 'suspended']);
+  t.deepEqual((await next()).renewed('charge', 'book'), ['charge', 'book']);
+});

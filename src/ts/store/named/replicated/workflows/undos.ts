@@ -290,7 +290,8 @@ export class Undos {
 
   #mark(group: LeaseGroup, id: number, state: UndoState): void {
     const has_open_undos = hasOpenUndos(state) && !group.control?.isAborted(id);
-    const blocks_replay = (state.had_undo || state.child_had_undo) && !state.was_acknowledged;
+    // A redrive renews the keys of undone steps only after its last undo.
+    const blocks_replay = (state.had_undo || state.child_had_undo) && (!state.was_acknowledged || state.restarts);
     markUndos(this.#partition, group, id, { has_open_undos, blocks_replay });
   }
 }
