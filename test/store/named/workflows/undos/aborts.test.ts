@@ -133,6 +133,16 @@ for (const moment of ['between its undos', 'before its nack', 'as a dead letter'
   });
 }
 
+test('a worker that only acks an aborted workflow uses up its attempts', async (t) => {
+  const { order, abort, next, status, clock } = await startUndos(t, { max_attempts: 1, lease_ms: 1_000 });
+  await order.steps('charge');
+  await abort();
+  await order.ack();
+  await (await next()).ack();
+  await clock.advance(3_000);
+  like(t, await status(), { state: 'dead', details: { undos: { pending: 1 } } });
+});
+
 test('the late ack of an expired lease does not acknowledge a workflow that has undone a step', async (t) => {
   const { order, abort, clock, status } = await startUndos(t);
   await order.steps('charge');

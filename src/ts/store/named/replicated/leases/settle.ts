@@ -49,7 +49,7 @@ export function settleLeases(
     if (delivery?.lease !== lease || lease === 0) return group.leases.endingOf(lease) === action;
     if (action === SettleAction.ACK) {
       if (group.workflows?.undos.mustUndo(group.workflows.journals.get(group, id))) {
-        if (delivery.state === DeliveryState.IN_FLIGHT)
+        if (delivery.state === DeliveryState.IN_FLIGHT && group.workflows.undos.takeRunAfterAck(group, id))
           interrupt(group, delivery, LOST, () => group.unsettled.wake(delivery, now.wall_ms));
         return false;
       }

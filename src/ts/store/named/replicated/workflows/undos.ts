@@ -45,7 +45,7 @@ export interface UndoState {
   restarts: boolean;
   /** No undo is left. */
   is_done: boolean;
-  /** The message has been delivered once more for the undos of its abort. */
+  /** The message has been delivered once more for its undos, after an attempt that has missed them. */
   had_extra_run: boolean;
   /** With `restarts`: the step that the redrive has named, or 0. */
   from_step_hash: number;
@@ -276,6 +276,18 @@ export class Undos {
     const state = this.of(journal);
     if (journal === undefined || !state?.has_undos || !this.#hasAbort(journal)) return false;
     if (state.undoes_all || state.had_extra_run) return false;
+    this.save(group, journal, { ...state, had_extra_run: true });
+    return true;
+  }
+
+  /**
+   * Whether a message whose ack has been refused must be ready again at once. That is also true only once. A later lease
+   * expires instead, so that a worker which knows no undos uses up its attempts.
+   */
+  takeRunAfterAck(group: LeaseGroup, id: number): boolean {
+    const journal = this.#journals.get(group, id);
+    const state = this.of(journal);
+    if (journal === undefined || state === undefined || state.had_extra_run) return false;
     this.save(group, journal, { ...state, had_extra_run: true });
     return true;
   }
