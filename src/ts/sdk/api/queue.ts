@@ -1,7 +1,7 @@
 import { foreignClass, shareClass } from '../../common/copies.js';
 import { RECEIVE_WAIT_MS_MAX } from '../../common/queue_api/api_limits.js';
 import { describeValue } from '../../common/text/describe.js';
-import { argumentError, type PhxQueueError } from '../base/errors.js';
+import { argumentError, PhxQueueError } from '../base/errors.js';
 import { BATCH_MESSAGES_MAX, checkRange, LEASE_MS_MAX } from '../base/limits.js';
 import { reportMistake, type Strictness } from '../base/mistakes.js';
 import { ignoreOption, OptionReader, optionsObject, readTimeout, withoutIndex } from '../base/options.js';
@@ -503,9 +503,13 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
       throw argumentError('cancel deletes a message for all groups: use abort for one group');
     }
     const path = pathOf(this.name, 'messages', await requireId(this.#session, id));
-    await namingForce(
-      this.#session.request('DELETE', path, { repeatable: true, ...(force && { query: { force: 'true' } }) }),
-    );
+    try {
+      await this.#session.request('DELETE', path, { repeatable: true });
+    } catch (error) {
+      // An older server would refuse `force`, although it has no undos to skip.
+      if (!force || !(error instanceof PhxQueueError && error.code === 'undos_pending')) throw error;
+      await this.#session.request('DELETE', path, { repeatable: true, query: { force: 'true' } });
+    }
   }
 
   /** Lists the dead letters of one group, or by default of all groups. */

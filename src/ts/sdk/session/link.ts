@@ -32,8 +32,6 @@ export interface ReceiveRequest {
   readonly per_key: number | undefined;
   readonly worker: string;
   readonly suspects_held?: number;
-  /** It also asks for the version of every workflow, in any queue. The link adds it if the queue needs it. */
-  readonly stable_keys?: true;
   /** The id of the first delivery. The default is a new one. */
   readonly request_id?: string;
 }
@@ -88,6 +86,11 @@ export class QueueLink {
     return this.#declaration.run((fields, is_second) =>
       is_second && subscriber ? Promise.resolve([]) : this.#lease({ ...fields, ...request }, signal, subscriber),
     );
+  }
+
+  /** Makes deliveries show the version of every workflow. One of version 0 could otherwise look as if it had not begun. */
+  askForVersions(): void {
+    this.#declaration.volunteer();
   }
 
   /** Whether a receive has shown that the queue has the setting `stable_keys`. */

@@ -1,27 +1,39 @@
 import { PhxQueueError } from '../base/errors.js';
 
+const DECLARED = { stable_keys: true };
+
 /**
  * Decides whether the receives of one queue have the field `stable_keys`. Older nodes refuse that field, so a client
- * adds it only after the queue has asked for it.
+ * adds it after the queue has asked for it, or volunteers it until a node refuses it.
  */
 export class StableKeysDeclaration {
-  #fields: { readonly stable_keys?: true } = {};
+  #state: 'absent' | 'volunteered' | 'asked' = 'absent';
 
   /** Whether the queue has asked for the field, which it does if it has the setting. */
   get is_declared(): boolean {
-    return this.#fields.stable_keys === true;
+    return this.#state === 'asked';
   }
 
-  /** Runs a receive with the fields that it must add, and runs it again if the queue has refused it for lack of the declaration. */
+  /** Adds the field although the queue has not asked for it. */
+  volunteer(): void {
+    if (this.#state === 'absent') this.#state = 'volunteered';
+  }
+
+  /** Runs a receive with the fields that it must add, and runs it again if a refusal has changed those. */
   async run<Result>(receive: (fields: object, is_second: boolean) => Promise<Result>): Promise<Result> {
-    const fields = this.#fields;
+    const state = this.#state;
     try {
-      return await receive(fields, false);
+      return await receive(state === 'absent' ? {} : DECLARED, false);
     } catch (error) {
-      const is_refusal = error instanceof PhxQueueError && error.field === 'stable_keys';
-      if (!is_refusal || fields.stable_keys) throw error;
-      this.#fields = { stable_keys: true };
-      return receive(this.#fields, true);
+      if (!(error instanceof PhxQueueError)) throw error;
+      // The stream of an older node does not name the field.
+      if (state === 'volunteered' && (error.field === 'stable_keys' || error.code === 'invalid_request')) {
+        this.#state = 'absent';
+        return receive({}, true);
+      }
+      if (state !== 'absent' || error.field !== 'stable_keys') throw error;
+      this.#state = 'asked';
+      return receive(DECLARED, true);
     }
   }
 }

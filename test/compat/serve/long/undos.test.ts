@@ -5,7 +5,7 @@ import type { Step, WorkOptions } from '../../../../src/ts/index.js';
 import { newName, open } from '../../../sdk/client/fixture.js';
 import { like } from '../../../support/like.js';
 import { startCluster } from '../../../support/processes.js';
-import { until } from '../../../support/waiting.js';
+import { TEST_TIMEOUT_MS, until } from '../../../support/waiting.js';
 import { loadRelease } from '../released_programs.js';
 
 test.serial('undos and versions need an upgrade of a cluster of release 0.7.0', async (t) => {
@@ -33,6 +33,11 @@ test.serial('undos and versions need an upgrade of a cluster of release 0.7.0', 
         like(t, errors[0], { code: 'upgrade_required' });
         t.regex(String(errors[0]), /feature level 8/);
       }
+      // Earlier releases ignored these two options.
+      const plain = await client.createQueue<number>(newName(), { keepResults: true });
+      await plain.cancel((await plain.send(0)).id, { force: true });
+      plain.work(({ body }) => body, { version: 1, onError: (error) => t.fail(String(error)) });
+      t.is(await plain.result((await plain.send(1)).id, { timeoutMs: TEST_TIMEOUT_MS }), 1);
       await client.close();
     }
     await node.stop();
