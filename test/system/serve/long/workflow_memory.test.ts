@@ -1,4 +1,4 @@
-/** Runs the largest workflows on a real node under a cap of 1 GiB. A second queue must keep working. */
+/** Runs the largest workflows on a real node under a cap of 1 GiB, or with the least `--memory`. A second queue must keep working. */
 // This file needs the shipped programs, because it measures their memory.
 
 import { readFileSync } from 'node:fs';
@@ -7,18 +7,22 @@ import type { ExecutionContext } from 'ava';
 import type { ServeProcess } from '../../../../harness/serve_cluster.js';
 import { CHILD_DETAILS_BYTES_MAX, CHILDREN_MAX } from '../../../../src/ts/common/queue_api/api_limits.js';
 import { connect } from '../../../../src/ts/index.js';
+import { DECLARED_STEPS_MAX } from '../../../../src/ts/protocol/queues/workflows.js';
+import { like } from '../../../support/like.js';
 import { capMemory, cappedTest } from '../../../support/memory_cap.js';
 import { startCluster } from '../../../support/processes.js';
 import { IS_SOAK } from '../../../support/tiers.js';
+import { until } from '../../../support/waiting.js';
 
 const CAP_BYTES = 2 ** 30;
+const MEMORY_BYTES_MIN = 128 * 2 ** 20;
 const TIMEOUT_MS = 20 * 60_000;
 const RESULT = 'x'.repeat(70);
 
 /** Starts a capped node. `beside` runs some work while it uses another queue, and logs the node's costs. */
-async function startCapped(t: ExecutionContext) {
+async function startCapped(t: ExecutionContext, memory_bytes = CAP_BYTES) {
   t.timeout(TIMEOUT_MS);
-  const { nodes, urls } = await startCluster(t, { args: ['--memory', String(CAP_BYTES)] });
+  const { nodes, urls } = await startCluster(t, { args: ['--memory', String(memory_bytes)] });
   const [node] = nodes as [ServeProcess];
   const cap = () => capMemory(node, CAP_BYTES);
   const read = (file: string) => readFileSync(`/proc/${node.pid}/${file}`, 'utf8');
@@ -130,3 +134,32 @@ for (const count of IS_SOAK ? [20_000, 200_000] : [20_000]) {
     t.deepEqual([steps, woken.size], [count, count]);
   });
 }
+
+cappedTest('a workflow is refused its 3,001st step with an undo, and an abort undoes all the others', async (t) => {
+  const { client, beside } = await startCapped(t, MEMORY_BYTES_MIN);
+  const queue = await client.createQueue('orders', { stableKeys: true, keepResults: true });
+  const actions: string[] = [];
+  const undos: string[] = [];
+  const errors: unknown[] = [];
+  queue.work(
+    async ({ step }) => {
+      for (let at = 0; at <= DECLARED_STEPS_MAX; at += 1) {
+        await step.run(String(at).padEnd(242, '.'), ({ idempotencyKey }) => actions.push(idempotencyKey), {
+          undo: ({ actionKey }) => undos.push(actionKey),
+        });
+      }
+    },
+    { onError: (error) => errors.push(error) },
+  );
+  const { id } = await queue.send(null);
+  const untilEnded = () => queue.result(id, { timeoutMs: TIMEOUT_MS }).catch(() => undefined);
+  const status = async () => (await queue.get(id)).groups[0];
+  await beside('the steps', untilEnded());
+  like(t, await status(), { state: 'dead', undosPending: DECLARED_STEPS_MAX });
+  like(t, errors, [{ code: 'workflow_limit' }]);
+  await queue.abort(id);
+  await beside('the undos', untilEnded());
+  await until('the workflow is aborted', async () => (await status())?.outcome === 'aborted');
+  t.is(new Set(actions).size, DECLARED_STEPS_MAX);
+  t.deepEqual(undos, actions.reverse());
+});
