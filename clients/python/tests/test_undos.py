@@ -11,6 +11,7 @@ from orders import AT_ONCE, Gate, Providers, Refused, in_background
 from support import TIMEOUT_S, until
 
 import phxqueue
+from phxqueue._transport.transport import Transport
 from phxqueue._workflows import undoer
 
 UNDONE = ["charge", "reserve", "release", "refund"]
@@ -295,12 +296,59 @@ def test_a_handler_that_lacks_an_undo_may_leave_the_message_to_another_worker(fl
     assert (flow.skip()["outcome"], shop.log) == ("aborted", UNDONE)
 
 
+@both_forms
+@pytest.mark.parametrize("reaction", ["raise", "nack", "refuse"])
+def test_a_handler_that_fails_before_it_declares_an_undo_is_retried(flow, shop, monkeypatch, form, reaction):
+    monkeypatch.setattr(undoer, "PATIENCE_S", 0.01)
+    flow.run(shop.handler(waits=True))
+    flow.close()
+    abort(flow)
+    runs = []
+
+    async def handle(message):
+        if not runs:
+            runs.append(message)
+            if reaction == "nack":
+                return await done(message.nack())
+            raise (Refused if reaction == "refuse" else ConnectionError)("no order")
+        monkeypatch.undo()
+        return await shop.handler(waits=True)(message)
+
+    found = flow.run(handle, form)
+    assert (found["outcome"], shop.log) == (
+        ("dead_lettered", UNDONE[:2]) if reaction == "refuse" else ("aborted", UNDONE)
+    )
+    assert ["no order" in str(error) for error in flow.errors] == ([] if reaction == "nack" else [True])
+
+
 def test_a_worker_of_batches_does_not_skip_the_undos(flow, shop):
     flow.run(shop.handler(waits=True))
     flow.close()
     abort(flow)
     flow.queue.work_batch(list, on_error=lambda *_: None)
     assert "undo_missing" in flow.settle()["reason"]
+
+
+def test_an_undo_runs_while_another_workflow_of_its_worker_waits_for_room(flow, shop, monkeypatch, caplog):
+    request = Transport.request
+
+    async def refusing(self, method, path, *args, **options):
+        if "the large value" in str((args, options)) and shop.log != UNDONE:
+            raise phxqueue.PhxQueueError("store_full", "the disk is full", retryable=True)
+        return await request(self, method, path, *args, **options)
+
+    async def handle(message):
+        if message.body == "other":
+            return await message.step.run("large", lambda: "the large value")
+        return await shop.handler(waits=True)(message)
+
+    monkeypatch.setattr(Transport, "request", refusing)
+    flow.run(handle)
+    flow.queue.send("other")
+    until(lambda: "until there is room" in caplog.text)
+    abort(flow)
+    until(lambda: shop.log == UNDONE)
+    assert flow.settle()["outcome"] == "aborted"
 
 
 @both_forms

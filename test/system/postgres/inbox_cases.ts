@@ -399,6 +399,28 @@ export function inboxCases(url: string): void {
     t.is(await countRows(pool, 'bookings'), 1);
   });
 
+  postgresTest('a run that only collects undos leaves no transaction open around a step', async (t) => {
+    const { pool, queue } = await setUp(t);
+    await queue.update({ stableKeys: true });
+    const { id } = await queue.send(1);
+    const status = async () => (await queue.get(id)).groups[0];
+    const entered = gate();
+    const stepping = inbox.once(pool, (message: Message<number>) => {
+      entered.open();
+      return message.step.run('mail', () => t.fail());
+    });
+    let runs = 0;
+    queue.work(async (message) => {
+      await message.step.run('charge', () => 1, { undo: () => entered.opened });
+      await (++runs === 1 ? message.step.waitFor('packed') : stepping(message));
+    });
+    await until('the order waits', async () => (await status())?.waitingStep === 'packed');
+    await queue.abort(id);
+    await until('the order is aborted', async () => (await status())?.outcome === 'aborted');
+    await until('the connection is free', () => pool.idleCount === pool.totalCount);
+    t.is(runs, 2);
+  });
+
   postgresTest(
     'a step gets a new row after continueAsNew, and its first one is the row of release 0.4.0',
     async (t) => {

@@ -122,7 +122,7 @@ export function hasUncertainClass(error: Error): boolean {
 }
 
 const mistakes = shared('mistakes', new WeakSet<PhxQueueError>());
-const refusals = new WeakSet<PhxQueueError>();
+const refused_spawns = new WeakSet<PhxQueueError>();
 
 /** Returns the parts of a thrown value that a journal keeps, cut to the server's limits. */
 export function summarize(error: unknown): ErrorSummary {
@@ -188,13 +188,13 @@ export function isExhausted(error: unknown): boolean {
 /** Marks the error of a request to store children if the server has refused those children. Returns whether it has. */
 export function noteRefusedSpawn(error: PhxQueueError): boolean {
   const is_refusal = !error.outcomeUnknown && (mistakes.has(error) || REFUSAL_CODES.includes(error.code));
-  if (is_refusal) refusals.add(error);
+  if (is_refusal) refused_spawns.add(error);
   return is_refusal;
 }
 
 /** Whether the server has refused children with this error. A later run might store them, unless the failure is recorded. */
 export function isRefusedSpawn(error: unknown): error is PhxQueueError {
-  return error instanceof PhxQueueError && refusals.has(error);
+  return error instanceof PhxQueueError && refused_spawns.has(error);
 }
 
 /** Whether a server has refused a request because its feature level is too low, or its release lacks a route or field. */

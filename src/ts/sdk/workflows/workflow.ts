@@ -63,6 +63,8 @@ export class Workflow implements WorkflowRun, ExecutionHooks {
     if (this.#is_undoing && action === undefined) {
       const is_recorded = kind !== 'continue' && execution.journal.get(name) !== undefined;
       this.#collector.noteCall(is_recorded);
+      // The transaction of `inbox.once` would stay open around a call that never settles.
+      if (!is_recorded && this.#lease.handler.cannot_wait_in) return Promise.reject(execution.stop.atAbort());
       if (!is_recorded) return new Promise(() => undefined);
     }
     return execution.start(name, kind, declaration ? this.starts.around(declaration, perform) : perform, read);
@@ -136,7 +138,7 @@ export class Workflow implements WorkflowRun, ExecutionHooks {
     const refusal = this.#isRefusal(own_failure) ? own_failure : undefined;
     if (own_failure !== undefined) execution.source.onFailure?.(own_failure.error);
     this.#is_undoing = true;
-    const reason = await new UndoRun(execution, this.#lease, this.#collector).run(refusal);
+    const reason = await new UndoRun(execution, this.#lease, this.#collector, failure).run(refusal);
     return { reason, failure: refusal };
   }
 

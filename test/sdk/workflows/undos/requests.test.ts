@@ -2,8 +2,9 @@
 import test from 'ava';
 import type { Message } from '../../../../src/ts/index.js';
 import { like } from '../../../support/like.js';
+import { until } from '../../../support/waiting.js';
 import { type Answer, problem, type Seen } from '../../client/fake_server.js';
-import { check, handle } from '../scripted.js';
+import { check, FULL, handle, start } from '../scripted.js';
 import { fail, TWICE } from './shop.js';
 
 const UNDO = { undo: () => undefined };
@@ -77,6 +78,25 @@ check(
   ({ step }) => step.run('a', fail).catch(() => undefined),
   { answer: (call) => (call === 'end' ? LEVEL_7 : undefined), options: { version: 1 } },
 );
+
+test('an undo runs while another workflow of its worker waits for space', async (t) => {
+  const steps = [{ name: '', kind: 'start', has_undos: true, undoing: true }];
+  let is_undone = false;
+  const run = await start(t, ({ step }) => step.run('a', () => 1, UNDO), {
+    options: { concurrency: 2 },
+    answer(call, seen) {
+      is_undone ||= call === 'steps phxqueue:undo:a';
+      if (call === 'undo' && !is_undone) return { body: { undos: [{ name: 'a', action_key: 'key' }] } };
+      return call === 'steps a' && !is_undone ? FULL : begin(call, seen);
+    },
+  });
+  await until('a value waits for space', () => run.warnings.includes('no space for a step'));
+  run.messages.push({ id: 'other', receipt: 'other', body: '1', headers: {}, attempt: 1, ...{ steps } });
+  await until('the other workflow is undone or given back', () => is_undone || run.calls.includes('release'));
+  t.true(is_undone);
+  is_undone = true;
+  await run.worker.close();
+});
 
 test('a child whose report of used-up attempts may be lost does not become a dead letter', async (t) => {
   const retry = { ...TWICE, maxAttempts: 1 };

@@ -166,6 +166,27 @@ export function undoingCases(url: string): void {
     t.is(await shop.end(), 'aborted: charge -charge');
   });
 
+  const OUTAGES: Record<string, (message: Message) => unknown> = { throws: fail, nacks: (message) => message.nack() };
+  for (const [title, react] of Object.entries(OUTAGES)) {
+    test(`a handler that ${title} before it declares an undo gets another attempt`, async (t) => {
+      const shop = await openShop(t, url);
+      await abortAfterCharge(shop);
+      let runs = 0;
+      shop.work((message) => (++runs === 1 ? react(message) : shop.run(message.step, 'charge')));
+      t.is(await shop.end(), 'aborted: charge -charge');
+      t.regex(shop.errors.join(), react === fail ? /undo of step "charge", because it has failed: down$/ : /^$/);
+    });
+  }
+
+  test('a handler that is refused before it declares an undo makes a dead letter with both facts', async (t) => {
+    const shop = await openShop(t, url);
+    await abortAfterCharge(shop);
+    shop.work(refuse);
+    t.is(await shop.end(), 'dead_lettered: charge');
+    t.regex((await shop.status())?.reason ?? '', /undo of step "charge", because it has failed: refused/);
+    t.is(shop.errors.length, 1);
+  });
+
   test('a postponement counts only while an undo is missing', async (t) => {
     const shop = await openShop(t, url);
     await abortAfterCharge(shop);

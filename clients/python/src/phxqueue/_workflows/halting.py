@@ -19,7 +19,7 @@ from .failures import Failures
 from .journal import Journal
 from .scheduler import Scheduler
 from .tasks import Tasks
-from .writer import Stop, Writer
+from .writer import NoRoom, Stop, Writer
 
 # Nothing tells when a task has finished its I/O outside steps, so a run that waits for one looks this often.
 _POLL_S = 0.02
@@ -118,6 +118,11 @@ class UndoScheduler(HaltingScheduler):
     @property
     def is_halted(self) -> bool:
         return False
+
+    @property
+    def _lacks_room(self) -> bool:
+        """Other workflows that wait for room are no reason to stop: the server admits an undo, whose end frees room."""
+        return isinstance(self._stop, NoRoom)
 
     def follow(self, writer: Writer, *, has_recorded: bool) -> None:
         """Continues where the handler's run, or the previous undo, has stopped."""

@@ -32,8 +32,10 @@ class Undoer:
         # Whether the handler has called a step with `undo` or `final`.
         self._has_declared = False
         self._refusal: BaseException | None = None
-        # The fields with which the handler has tried to leave the message to another worker.
-        self._release: Json | None = None
+        # The error with which the handler has ended.
+        self._failure: Exception | None = None
+        # The release or the nack with which the handler has asked for another run.
+        self._retry: tuple[str, Json] | None = None
         self._has_started = False
         self._ended: Future[None] | None = None
         # It is resolved when the handler declares a further undo.
@@ -57,14 +59,16 @@ class Undoer:
         """Whether the undos replace a settlement by the handler, which would otherwise skip them in every run."""
         if not self._scheduler.is_halted or self._lease.choice is not None:
             return False
-        if action == "release":
-            self._release = fields
+        if action != "ack" and not fields.get("dead"):
+            self._retry = (action, fields)
         return True
 
     def take_over(self, error: BaseException | None) -> Future[None] | None:
         """Takes the outcome of the handler. If the workflow is undone, it returns a future for the end of that."""
         workflow, lease = self._workflow, self._lease
         with self._scheduler.lock:
+            if isinstance(error, Exception) and not is_suspension(error):
+                self._failure = error
             if not self._has_started:
                 if lease.choice is not None or lease.abort_reason is not None or isinstance(error, Abandoned):
                     return None
@@ -127,8 +131,10 @@ class Undoer:
     async def _undo(self, name: str, action_key: str) -> None:
         if (undo := await self._find_undo(name)) is None:
             if self._is_last_chance:
-                return self._fail(_missing_undo_error(name), is_dead=True)
-            return self._end("release", self._release or {})
+                # If the handler has failed before that step, another attempt may get further.
+                is_dead = self._failure is None or self._workflow.is_final(self._failure)
+                return self._fail(_missing_undo_error(name, self._failure), is_dead=is_dead)
+            return self._end(*(self._retry or ("release", {})))
         run = UndoRun(self._workflow, name, action_key, undo)
         if (cause := await run.execute()) is None:
             return None
@@ -143,7 +149,7 @@ class Undoer:
     @property
     def _is_last_chance(self) -> bool:
         """Any but a collecting run may have cancelled a task before that has declared its undo."""
-        return self._scheduler.is_collecting and self._release is None
+        return self._scheduler.is_collecting and self._retry is None
 
     async def _find_undo(self, name: str) -> Undo | None:
         """Waits for a branch of the handler that does some I/O outside steps before its call."""
@@ -176,7 +182,10 @@ class Undoer:
         self._lease.choose(action, fields, failure)
 
 
-def _missing_undo_error(name: str) -> PhxQueueError:
+def _missing_undo_error(name: str, cause: Exception | None) -> PhxQueueError:
     """The error of a handler that has not declared the undo of a step in its journal."""
     remedy = "deploy a handler that declares the undo under the same name, and redrive the message"
-    return PhxQueueError("undo_missing", f'the handler has not declared the undo of step "{name}": {remedy}')
+    detail = f": {remedy}" if cause is None else f", because it has failed: {to_reason(cause)}"
+    error = PhxQueueError("undo_missing", f'the handler has not declared the undo of step "{name}"{detail}')
+    error.__cause__ = cause
+    return error

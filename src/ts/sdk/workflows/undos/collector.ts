@@ -13,10 +13,16 @@ export interface Collected {
   readonly read: (text?: string) => unknown;
 }
 
+/** A release, a postponement, or a nack without `dead`. */
+export interface Retry {
+  readonly action: 'release' | 'nack';
+  readonly fields: object | undefined;
+}
+
 /** The undos of one run. */
 export class Collector {
-  /** The fields of a release or a postponement that the handler has asked for while its workflow was being undone. */
-  release: { readonly fields: object | undefined } | undefined;
+  /** The settlement with which the handler has asked for another run while its workflow was being undone. */
+  retry: Retry | undefined;
   readonly #lease: Lease;
   readonly #steps = new Map<string, Collected>();
   /** Fires at the handler's next call. */
@@ -40,13 +46,13 @@ export class Collector {
 
   /** Takes a settlement that the handler has called in such a run. An ack would only bring the message back. */
   noteSettlement(action: Settlement, fields: object | undefined): void {
-    if (action === 'release') this.release ??= { fields };
+    if (action !== 'ack' && Object(fields).dead !== true) this.retry ??= { action, fields };
   }
 
   /** Resolves to a step's undo, or to undefined if the handler has made no call for a while, or has given the message back. */
   async find(name: string): Promise<Collected | undefined> {
     const { loss_signal, handler } = this.#lease;
-    while (!this.#steps.has(name) && this.release === undefined) {
+    while (!this.#steps.has(name) && this.retry === undefined) {
       const next_call = new AbortController();
       this.#next_call = next_call;
       handler.step_clock?.stop();

@@ -9,6 +9,7 @@ import type { Route, WriteReply } from '../journal_writer.js';
 import type { StepHost } from '../run_step.js';
 import type { StepSource } from '../source.js';
 import { Stop } from '../stop.js';
+import type { Retry } from './collector.js';
 
 /** Once the lease has ended without a failure, each method throws an error for which `isStop` is true. */
 export class UndoHost implements StepHost {
@@ -33,11 +34,11 @@ export class UndoHost implements StepHost {
     return this.#execution.attempt;
   }
 
-  /** Starts an attempt, even in a full journal. A worker that is short of time or space gives the message back instead. */
+  /** Starts an attempt, even in a full journal. A worker that is short of time gives the message back instead. */
   async begin<Value>(call: Call, work: (action: Action) => Promise<Value>): Promise<Value> {
     const { worker } = this.source;
     this.checkLease();
-    if (worker?.writes_without_space) await this.#endWith(this.#stop.postpone());
+    // Other workflows that wait for space are no reason to stop: the server admits an undo, and its end frees space.
     if (worker?.is_handing_over || this.#execution.writer.has_lost_slot) await this.#endWith(this.#stop.handOver());
     return work(this.actions.create(call));
   }
@@ -69,10 +70,10 @@ export class UndoHost implements StepHost {
     if (!due?.length) await this.#endWith(this.#stop.handOver());
   }
 
-  /** Gives the message back with the fields of a release. */
-  release(fields: object | undefined): Promise<never> {
-    const release = () => this.#lease.finish('release', fields).catch(() => undefined);
-    return this.#endWith(this.#stop.begin('the handler has given the message back', release));
+  /** Gives the message back as its handler has asked. */
+  giveBack({ action, fields }: Retry): Promise<never> {
+    const settle = () => this.#lease.finish(action, fields).catch(() => undefined);
+    return this.#endWith(this.#stop.begin('the handler has given the message back', settle));
   }
 
   checkLease(): void {

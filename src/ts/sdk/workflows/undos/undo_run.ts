@@ -32,8 +32,11 @@ export class UndoRun {
   readonly #lease: Lease;
   readonly #collector: Collector;
   readonly #host: UndoHost;
+  /** The error with which the handler has ended in this run. */
+  readonly #failure: Problem | undefined;
 
-  constructor(execution: Execution, lease: Lease, collector: Collector) {
+  constructor(execution: Execution, lease: Lease, collector: Collector, failure: Problem | undefined) {
+    this.#failure = failure;
     this.#execution = execution;
     this.#lease = lease;
     this.#collector = collector;
@@ -63,9 +66,7 @@ export class UndoRun {
     const { journal, writer } = this.#execution;
     const collected = await this.#collector.find(name);
     this.#host.checkLease();
-    const { release } = this.#collector;
-    if (collected === undefined && release !== undefined) return this.#host.release(release.fields);
-    if (collected === undefined) throw missingUndoError(`the handler has not declared the undo of step "${name}"`);
+    if (collected === undefined) return this.#endWithout(name);
     const { retry, timeoutMs, scope } = collected.declaration;
     const call = new StepCall(undoNameOf(name), 'run', undefined, { failures: 0, values: 0 });
     const work = (context: StepContext) =>
@@ -80,6 +81,19 @@ export class UndoRun {
       await writer.writeEnd(call.name, false);
       throw this.#toFailure(name, error);
     }
+  }
+
+  /** Ends a run that lacks an undo. If the handler has failed before that step, another attempt may get further. */
+  async #endWithout(name: string): Promise<never> {
+    const { retry } = this.#collector;
+    if (retry !== undefined) return this.#host.giveBack(retry);
+    const problem = `the handler has not declared the undo of step "${name}"`;
+    if (this.#failure === undefined) throw missingUndoError(problem);
+    const { error: cause } = this.#failure;
+    const error = new PhxQueueError('undo_missing', `${problem}, because it has failed: ${errorMessage(cause)}`, {
+      cause,
+    });
+    throw this.#execution.isLasting(cause) ? asMistake(error) : error;
   }
 
   /** Calls the application's function. Its value is not recorded. */
