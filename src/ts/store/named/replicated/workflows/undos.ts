@@ -58,12 +58,13 @@ export interface UndoState {
   reason: RecordLocation | null;
 }
 
-/** The fields of `UndoState` that the column `flags` has, from its lowest bit on. */
-// biome-ignore format: the names share lines.
-const FLAGS = [
-  'has_undos', 'had_undo', 'child_had_undo', 'was_acknowledged', 'is_irreversible', 'undoes_all', 'restarts', 'is_done',
-  'had_extra_run',
-] as const;
+/** The bits with which the column `flags` stores the fields of `UndoState`. */
+// biome-ignore format: the bits share lines.
+const Flag = {
+  has_undos: 1, had_undo: 2, child_had_undo: 4, was_acknowledged: 8, is_irreversible: 16, undoes_all: 32, restarts: 64,
+  is_done: 128, had_extra_run: 256,
+} as const;
+const FLAG_NAMES = Object.keys(Flag) as (keyof typeof Flag)[];
 
 /** The state of a journal without the row `undo`. */
 // biome-ignore format: the fields share lines.
@@ -91,16 +92,30 @@ export class Undos {
     const row = journal && this.#journals.sections.undo.get(journal);
     if (row === undefined) return undefined;
     const { flags, from_step_hash, pending, undone, finals } = row;
-    const state = { ...NO_UNDOS, from_step_hash, pending, undone, finals, reason: locationOf(row) };
-    for (const [bit, name] of FLAGS.entries()) state[name] = (flags & (1 << bit)) !== 0;
-    return state;
+    // Every step reads the state several times, and a literal is much faster than a loop.
+    return {
+      has_undos: (flags & Flag.has_undos) !== 0,
+      had_undo: (flags & Flag.had_undo) !== 0,
+      child_had_undo: (flags & Flag.child_had_undo) !== 0,
+      was_acknowledged: (flags & Flag.was_acknowledged) !== 0,
+      is_irreversible: (flags & Flag.is_irreversible) !== 0,
+      undoes_all: (flags & Flag.undoes_all) !== 0,
+      restarts: (flags & Flag.restarts) !== 0,
+      is_done: (flags & Flag.is_done) !== 0,
+      had_extra_run: (flags & Flag.had_extra_run) !== 0,
+      from_step_hash,
+      pending,
+      undone,
+      finals,
+      reason: locationOf(row),
+    };
   }
 
   save(group: LeaseGroup, journal: JournalName, state: UndoState): void {
     const { undo } = this.#journals.sections;
     const { from_step_hash, pending, undone, finals } = state;
     const { instance, offset, length, checksum } = state.reason ?? NO_RECORD;
-    const flags = FLAGS.reduce((sum, name, bit) => (state[name] ? sum + (1 << bit) : sum), 0);
+    const flags = FLAG_NAMES.reduce((sum, name) => (state[name] ? sum + Flag[name] : sum), 0);
     const key = undo.keyOf(journal);
     undo.put({ key, flags, from_step_hash, pending, undone, finals, instance, offset, length, checksum });
     this.#mark(group, journal.key, state);

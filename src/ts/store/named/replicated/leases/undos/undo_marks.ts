@@ -8,7 +8,7 @@ import type { LeaseGroup, MessageSource } from '../lease_group.js';
 import type { MessageRef } from '../message_ref.js';
 
 /** What the journal of a workflow means for the commands that would remove or repeat its message. */
-export interface Protection {
+export interface WorkflowMarks {
   /** An abort would undo a step. No drop, cancel or purge removes the message without `force`, and it does not expire. */
   readonly has_open_undos: boolean;
   /** The workflow has had a step with an undo, and is not acknowledged. Only a replay with `new_keys` covers it. */
@@ -26,7 +26,7 @@ class MarkedMessages {
   }
 }
 
-/** The workflows of one group in one partition, by the two fields of their `Protection`. */
+/** The workflows of one group in one partition, by the two fields of their `WorkflowMarks`. */
 export class UndoMarks {
   readonly open = new MarkedMessages();
   readonly blocking_replay = new MarkedMessages();
@@ -74,7 +74,7 @@ export function markUndos(
   source: Pick<MessageSource, 'copiesOf'>,
   group: LeaseGroup,
   id: number,
-  { has_open_undos, blocks_replay }: Protection,
+  { has_open_undos, blocks_replay }: WorkflowMarks,
 ): void {
   if (group.undo_marks === null && !has_open_undos && !blocks_replay) return;
   const marks = useUndoMarks(group);
