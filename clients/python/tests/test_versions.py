@@ -19,7 +19,7 @@ def flow_is_strict():
 
 @pytest.fixture
 def impatient(monkeypatch):
-    monkeypatch.setattr(scheduler, "PATIENCE_S", 0.01)
+    monkeypatch.setattr(scheduler, "SKIPPED_STEP_WAIT_S", 0.01)
 
 
 def with_steps(log, *names):

@@ -6,7 +6,7 @@ import type { Call } from './call.js';
 import type { Execution } from './execution.js';
 
 /** How long an action waits for the next call of an earlier step, which another branch may make after some I/O. */
-const PATIENCE_MS = 3_000;
+const PATIENCE_MS = 1_000;
 /** The client's own entries have such names. No handler calls them. */
 const OWN_PREFIX = 'phxqueue:';
 

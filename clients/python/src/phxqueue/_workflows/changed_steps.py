@@ -8,6 +8,9 @@ from .._json import Json
 from .calls import OWN_PREFIX, StepCall
 from .journal import Journal
 
+SKIPPED_STEP_WAIT_S = 1
+"""How long an action waits for the call of an earlier step, which another branch may make after some I/O."""
+
 THREADS_NOTE = f"{OWN_PREFIX}threads"
 """The entry of a journal in which a step of a thread may lie inside another one, although it is not marked so."""
 

@@ -32,7 +32,7 @@ from .._json import Json
 from .awaits import Awaits, skipped_wait_error
 from .branches import PATIENCE_S, BranchGuard, Expectation
 from .calls import Scope, StepCall
-from .changed_steps import SkippedStep
+from .changed_steps import SKIPPED_STEP_WAIT_S, SkippedStep
 from .errors import abort_error, from_record, is_abort, is_undecided
 from .failures import Failure, Failures
 from .grace import Grace
@@ -577,7 +577,7 @@ class Scheduler:
         """Stops the run, without any `except`, unless the handler makes the expected call soon."""
         if not expected.is_awaited:
             expected.is_awaited = True
-            self._patience.start(PATIENCE_S)
+            self._patience.start(SKIPPED_STEP_WAIT_S if isinstance(expected, SkippedStep) else PATIENCE_S)
         if now() < self._patience.until:
             self._wake_at(self._patience.until)
             return False
