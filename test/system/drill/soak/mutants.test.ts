@@ -75,6 +75,18 @@ const MUTANTS: readonly DrillMutant[] = [
     violation: /^Order half-booked.*\n {2}missing: (?:accounting|statement)$/m,
     seed: 1,
   },
+  {
+    name: 'backup resume does not list an order that was placed after the backup',
+    changes: [
+      {
+        file: 'store/named/master/restore/restored_workflows.js',
+        from: 'if (!partition.settings.stable_keys)',
+        to: 'if (true)',
+      },
+    ],
+    violation: /^ {2}undone although shipped: .*charge/m,
+    seed: 1,
+  },
 ];
 
 for (const mutant of MUTANTS) {
