@@ -166,8 +166,11 @@ function reopenedSince(workflow: Workflow, { operations }: History, at: number):
 function isForgotten(workflow: Workflow, history: History, name: string, undo: Call): boolean {
   const since = reopenedSince(workflow, history, undo.arrived_at);
   if (since === undefined) return false;
-  const later = workflow.calls.filter(({ arrived_at }) => since < arrived_at && arrived_at < undo.arrived_at);
-  return !later.some(({ step, round }) => step === name && round === undo.round);
+  const steps = workflow.calls
+    .filter(({ round, arrived_at }) => round === undo.round && since < arrived_at && arrived_at < undo.arrived_at)
+    .map(({ step }) => step);
+  // The run that the replay has ended may still send a request, but the replayed run calls the undone step first.
+  return !steps.includes(undo.step) || !steps.includes(name, steps.indexOf(undo.step));
 }
 
 function* findWrongOrders(workflow: Workflow, history: History): Iterable<string> {
