@@ -15,9 +15,6 @@ _TURNS_MAX = 30
 _PAUSE_S = 0.02
 _PAUSES_MAX = 100
 
-# By event loop: how many of its ready callbacks only wait for it to become idle.
-_watches: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, int] = weakref.WeakKeyDictionary()
-
 
 class Pace(Protocol):
     """Calls a function when the handler is blocked. Any thread may call the methods."""
@@ -41,12 +38,11 @@ class LoopPace:
         self._advance = advance
         self._find_loop = find_loop
         self._is_handler_task = is_handler_task
-        # The loops that this object watches, each with the turns that are left.
-        self._turns: dict[asyncio.AbstractEventLoop, int] = {}
 
     def block(self, *, is_nested: bool) -> None:
+        loop = asyncio.get_running_loop()
         # Another task may have been started eagerly, so that the code which has created it is still running.
-        if self._is_handler_task() and _is_idle(asyncio.get_running_loop()):
+        if self._is_handler_task() and _is_idle(loop, own_callbacks=int(id(loop) in _watches)):
             self._advance()
         else:
             self.wake()
@@ -59,22 +55,39 @@ class LoopPace:
             self._advance()
 
     def _watch(self, loop: asyncio.AbstractEventLoop) -> None:
-        if loop not in self._turns:
-            self._check_later(loop)
-        self._turns[loop] = _TURNS_MAX
+        (_watches.get(id(loop)) or _IdleWatch(loop)).add(self._advance)
 
-    def _check_later(self, loop: asyncio.AbstractEventLoop) -> None:
-        _watches[loop] = _watches.get(loop, 0) + 1
-        loop.call_soon(self._check, loop)
 
-    def _check(self, loop: asyncio.AbstractEventLoop) -> None:
-        _watches[loop] -= 1
-        self._turns[loop] -= 1
-        if self._turns[loop] > 0 and not _is_idle(loop):
-            self._check_later(loop)
-        else:
-            del self._turns[loop]
-            self._advance()
+class _IdleWatch:
+    """Calls functions once an event loop is idle. All handlers share it, or they would keep the loop busy in turn."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop = loop
+        self._turn = 0
+        # The functions, each with the last turn that it waits for.
+        self._waiting: dict[Callable[[], None], int] = {}
+        loop.call_soon(self._check)
+        _watches[id(loop)] = self
+
+    def add(self, function: Callable[[], None]) -> None:
+        self._waiting[function] = self._turn + _TURNS_MAX
+
+    def _check(self) -> None:
+        self._turn += 1
+        is_idle = _is_idle(self._loop, own_callbacks=0)
+        try:
+            for function in [each for each, last_turn in self._waiting.items() if is_idle or last_turn <= self._turn]:
+                del self._waiting[function]
+                function()
+        finally:
+            if self._waiting:
+                self._loop.call_soon(self._check)
+            else:
+                del _watches[id(self._loop)]
+
+
+# By the id of its event loop. Only the loop's callback keeps a watch alive, so a closed loop leaves nothing behind.
+_watches: weakref.WeakValueDictionary[int, _IdleWatch] = weakref.WeakValueDictionary()
 
 
 class ThreadPace:
@@ -116,7 +129,7 @@ class ThreadPace:
             self._advance()
 
 
-def _is_idle(loop: asyncio.AbstractEventLoop) -> bool:
+def _is_idle(loop: asyncio.AbstractEventLoop, *, own_callbacks: int) -> bool:
     """asyncio has no public form of its ready callbacks. Another loop, such as uvloop, always gets all its turns."""
     ready = getattr(loop, "_ready", None)
-    return ready is not None and len(ready) <= _watches.get(loop, 0)
+    return ready is not None and len(ready) <= own_callbacks
