@@ -9,6 +9,7 @@ import type { Options } from './common/options.js';
 import { atLeast, endProgress, fixed, printTable, printTarget, progress, whole } from './common/output.js';
 import { readOptions } from './common/report.js';
 import { median } from './storage/medians.js';
+import { measurePython } from './workflows/python.js';
 import { bullmq, dbos, installPeers, phxqueue, STEPS, type Starter, type System } from './workflows/systems.js';
 import { variant } from './workflows/variants.js';
 
@@ -44,12 +45,18 @@ async function compare(
       assert(sum === count * value, `${system.name} gives the right sum`);
     }
   }
+  const names = systems.map(({ name }) => name);
+  printRates([workload, unit], names, rates, goal);
+}
+
+/** Prints the median of each system's rounds, and its ratio to that of the last system. */
+function printRates([workload, unit]: [string, string], names: string[], rates: number[][], goal: Goal): void {
   const medians = rates.map(median);
   const ratios = medians.map((rate) => rate / (medians.at(-1) ?? Number.NaN));
   endProgress();
   printTable(
     [workload, unit, 'ratio'],
-    systems.map(({ name }, at) => [name, whole(medians[at] ?? 0), fixed(ratios[at], 2)]),
+    names.map((name, at) => [name, whole(medians[at] ?? 0), fixed(ratios[at], 2)]),
   );
   printTarget(atLeast(goal.name, goal.ratio, [{ where: workload, value: ratios[0] ?? 0 }]));
 }
@@ -67,12 +74,18 @@ async function startAndCompare(
 const options = readOptions({
   subject: 'workflows',
   about: 'Runs --items steps and then --items children in each round, with --window handlers at once.',
-  options: { items: '10000', window: '100', rounds: '3', only: 'undos,peers', checkout: '' },
-  parts: ['undos', 'checkout', 'peers'],
+  options: { items: '10000', window: '100', rounds: '3', only: 'undos,python,peers', checkout: '' },
+  parts: ['undos', 'python', 'checkout', 'peers'],
 });
 if (options?.runs('undos')) {
   const settings = { stableKeys: true };
   await startAndCompare([variant({ has_undos: true, settings }), variant({ settings })], UNDO_GOAL, options);
+}
+if (options?.runs('python')) {
+  const count = Math.ceil(options.number('items') / STEPS.length);
+  const rates = await measurePython(options.number('rounds'), count, options.number('window'));
+  const names = ['with undos', 'without undos'];
+  printRates(['steps in Python', 'workflows/s'], names, [rates.with_undos, rates.without_undos], UNDO_GOAL);
 }
 if (options?.runs('checkout')) {
   const checkout = options.text('checkout');
