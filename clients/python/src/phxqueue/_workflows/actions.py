@@ -61,6 +61,8 @@ class Action:
     make_context: Callable[[str, int], StepContext] = StepContext
     # The value of an undo is not recorded.
     keeps_value: bool = True
+    # Whether the step has an undo, so that its record may wait for the next start record.
+    may_defer: bool = False
 
     async def perform(self, call: StepCall) -> None:
         """Makes one attempt."""
@@ -82,7 +84,9 @@ class Action:
             fields = {} if value is None or not self.keeps_value else {"value": self._encode(call, value)}
             if call.action is not None and call.action.thread_sends:
                 await self._record_note(*to_note(call.name, call.action.thread_sends))
-            await self.workflow.write(call, "steps", fields, functools.partial(self.workflow.scheduler.finish, call))
+            scheduler = self.workflow.scheduler
+            if not (self.may_defer and scheduler.defer(call, fields)):
+                await self.workflow.write(call, "steps", fields, functools.partial(scheduler.finish, call))
         except StepLimitError as error:
             if self.retry is None:
                 raise

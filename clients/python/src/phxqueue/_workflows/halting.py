@@ -15,9 +15,9 @@ from .._working.resources import resources
 from .awaits import Awaits
 from .branches import PATIENCE_S
 from .calls import StepCall
+from .deferred_record import DeferringScheduler
 from .failures import Failures
 from .journal import Journal
-from .scheduler import Scheduler
 from .tasks import Tasks
 from .writer import NoRoom, Stop, Writer
 
@@ -29,7 +29,7 @@ class Halt(Stop):
     """Keeps an action from starting, because its message has been aborted."""
 
 
-class HaltingScheduler(Scheduler):
+class HaltingScheduler(DeferringScheduler):
     """The scheduler of a handler's calls. It acts like its base until the workflow declares an undo."""
 
     def __init__(self, message: Delivery, journal: Journal, failures: Failures, awaits: Awaits, tasks: Tasks) -> None:
@@ -56,6 +56,7 @@ class HaltingScheduler(Scheduler):
         with self.lock:
             self._is_halted = True
             self._has_handler_ended |= has_handler_ended
+        self._send_deferred()
         self._wake()
 
     def release_calls(self) -> None:

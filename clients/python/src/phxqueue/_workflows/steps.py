@@ -108,9 +108,8 @@ class BaseStep:
             converter = None if schema is None else Converter(schema)
             read = decode_value if converter is None else functools.partial(_validate, name, converter)
             is_declared = read_declaration(self._workflow, name, options.get("undo"), options.get("final"))
-        action = Action(
-            self._workflow, function, retry, timeout_s, None if converter is None else converter.to_step_json
-        )
+        encode = None if converter is None else converter.to_step_json
+        action = Action(self._workflow, function, retry, timeout_s, encode, may_defer=options.get("undo") is not None)
         backoff_ms = None if retry is None else retry.backoff_ms
         call = StepCall(name, "run", read, action.perform, backoff_ms=backoff_ms, needs_level_5=retry is not None)
         call.is_abortable = is_abortable

@@ -96,8 +96,10 @@ class Writer:
 
     async def post(self, route: str, body: bytes, *, is_optional: bool = False) -> Json:
         """Makes a request, and repeats it while no server answers and the lease lasts."""
+        if (deferred := self._lease.deferred_record) is not None:
+            await deferred.flush()
         if route in ("steps", "step-failures") and not is_optional:
-            return await self._post_outcome(route, body)
+            return await self.post_outcome(route, body)
         lease, ends_lease = self._lease, route in ("suspend", "continue", "undo")
         lease.is_suspending |= ends_lease
         try:
@@ -120,6 +122,9 @@ class Writer:
             except PhxQueueError as error:
                 if not is_too_old(error):
                     raise
+        # While a record is deferred, the only write of a step is its start record.
+        elif (deferred := self._lease.deferred_record) is not None and (reply := await deferred.share(body)):
+            return reply
         return await self.post(route, body)
 
     async def post_failure(self, fields: Json, *, is_optional: bool = False) -> Json:
@@ -153,7 +158,7 @@ class Writer:
         self._pauses -= 1
         self._restart_timer()
 
-    async def _post_outcome(self, route: str, body: bytes) -> Json:
+    async def post_outcome(self, route: str, body: bytes, *, is_deferred: bool = False) -> Json:
         """Keeps the outcome of an action until the server has room, because giving up would repeat the action."""
         lease, host, mark = self._lease, self._message._host, object()
         has_waited = is_timed = False
@@ -174,7 +179,7 @@ class Writer:
 
         self.pause_timer()
         try:
-            return await self._repeat("POST", route, body, wait_for_room)
+            return await self._repeat("POST", route, body, wait_for_room, is_deferred=is_deferred)
         finally:
             self.resume_timer()
             if host is not None:
@@ -191,20 +196,29 @@ class Writer:
             self._lease.timer.restart()
 
     async def _repeat(
-        self, method: str, route: str, body: bytes | None, wait_for_room: Callable[[PhxQueueError], None] | None
+        self,
+        method: str,
+        route: str,
+        body: bytes | None,
+        wait_for_room: Callable[[PhxQueueError], None] | None,
+        *,
+        is_deferred: bool = False,
     ) -> Json:
         lease, transport, until = self._lease, self._session.transport, now() + ROOM_S
         pauses, doubts = backoff(0.005, 0.2 if wait_for_room is None else 1), 0
+        # Every settlement waits for a deferred record, which gets one attempt even if the worker has given up.
+        is_owed = is_deferred
         while True:
             try:
                 async with self._slots:
-                    if lease.abort_reason is not None:
+                    if lease.abort_reason is not None and not is_owed:
                         raise lease.abort_reason
                     # A step that has given its message back has not done its work.
-                    if lease.is_given_back:
+                    if lease.is_given_back and not is_deferred:
                         raise PhxQueueError("lease_lost", "the message has been given back")
                     reply = await transport.request(method, f"/v1/queues/{self._message.queue}/{route}", body)
             except PhxQueueError as error:
+                is_owed = False
                 is_full = error.code in FULL_CODES
                 if not is_full and not is_transient(error):
                     doubts += 1

@@ -80,6 +80,21 @@ class Uncommitted(Protocol):
         """Returns the error for their loss."""
 
 
+class Deferred(Protocol):
+    """The record of a step whose value the handler has got already. See `_workflows/deferred_record.py`."""
+
+    due: asyncio.Event
+
+    async def share(self, start_record: bytes) -> Json | None:
+        """Adds a start record to the request, and returns the reply. With None, it needs a request of its own."""
+
+    async def flush(self) -> None:
+        """Sends the record at once, and waits until its request has ended."""
+
+    async def precede_settlement(self) -> None:
+        """Like `flush`, but an ack fails with the record."""
+
+
 class Lease:
     """Any thread may call `choose`, `add_send` and `add_to_log`. The other methods run on the I/O thread."""
 
@@ -105,6 +120,8 @@ class Lease:
     is_suspended = False
     # Whether the workflow has undos, so that `abort_request` reaches neither its handler nor its actions.
     defers_abort = False
+    # The record that must reach the server before any other write or settlement.
+    deferred_record: Deferred | None = None
     # Whether the worker is stopping, so that a workflow should begin no further step.
     is_winding_down = False
     # The handler cannot time out before this time, because the I/O thread has yet to get an action's value.
@@ -231,14 +248,16 @@ class Lease:
             self._log = append_to_log(self._log, line)
 
     def send_ack(self, on_stored: Callable[[Json], None]) -> Outcome | None:
-        """Sends the chosen ack, or returns None if that has begun. After an error, the caller must call `settle`."""
-        if self._settling is not None or self.choice is None:
+        """Sends the chosen ack, or returns None if it has begun or must wait. An error needs a call of `settle`."""
+        if self._settling is not None or self.choice is None or self.deferred_record is not None:
             return None
         self._settling = self._settler.add(f"{self._path}/ack", self.json["receipt"], self.choice[1], on_stored)
         return self._settling
 
     async def settle(self, repeat: Repeat | None = None) -> None:
         """Carries out the choice, or repeats it after a failure. Nobody may cancel this."""
+        if self.deferred_record is not None:
+            await self.deferred_record.precede_settlement()
         action, fields = self.choice or (self.choose("release"), {})
         if action == "suspend":
             return
