@@ -22,7 +22,7 @@ export function replaysStably(source: MessageSource, group: LeaseGroup, id: numb
 /** Prepares a backlog message that is about to be scheduled. Only a replayed one has anything to renew or to replace. */
 export function prepareReplayed(source: MessageSource, group: LaneGroup, ref: MessageRef, steps: StepBudget): void {
   const { id, position } = ref;
-  if (group.renewals?.applyPending(ref)) beginAnew(group, id, steps);
+  if (group.renewals?.applyPending(ref)) startAsNewWork(group, id, steps);
   if (!source.hasStableKeys(id) && renewalOf(group, id) === 0) return;
   // A dead letter has a summary for as long as the table has its original, which spares other messages the search.
   if (group.dead.count > 0 && (group.outcomes.summary(id) !== undefined || group.isRedriven(position))) {
@@ -37,7 +37,7 @@ export function prepareReplayed(source: MessageSource, group: LaneGroup, ref: Me
 }
 
 /** With `new_keys`, a replayed workflow is new work: it has no version yet, and nothing to undo. */
-function beginAnew(group: LaneGroup, id: number, steps: StepBudget): void {
+function startAsNewWork(group: LaneGroup, id: number, steps: StepBudget): void {
   const { workflows } = group;
   dropEarlierKeys(group, id);
   finishRestart(group, id);
