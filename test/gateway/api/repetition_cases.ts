@@ -225,6 +225,14 @@ export const CASES: Readonly<Record<string, Case>> = {
   }),
   continueAsNew: settles('continue', (receipt) => ({ receipt, value: '1' })),
   recordStep: settles('steps', (receipt) => ({ receipt, name: 'charge', value: '1' })),
+  undo: {
+    async arrange(subject) {
+      await send(subject);
+      const [{ id, receipt }] = (await subject.ok('POST /receive', { wait_ms: 30_000 })).messages;
+      await subject.ok(`POST /messages/${id}/abort`, {});
+      return ['POST /undo', { receipt }];
+    },
+  },
   suspend: settles('suspend', (receipt) => ({ receipt, name: 'approved', for: 'signal' })),
   spawn: settles('spawn', (receipt, { name }) => ({ receipt, name: 'parts', queue: name, messages: [{ body: 'a' }] })),
   signalMessage: { arrange: async (subject) => [`POST /messages/${await send(subject)}/signals/go`, { value: '1' }] },
