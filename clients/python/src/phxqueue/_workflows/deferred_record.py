@@ -19,7 +19,7 @@ from .scheduler import Scheduler
 from .writer import Writer
 
 # Nothing tells that a handler blocks or computes after its step, so the record leaves after this time at the latest.
-_DELAY_S = 0.005
+_DELAY_S = 0.02
 # The server takes a value of this size even on a full disk, so the handler can rely on it.
 _VALUE_BYTES_MAX = 1024
 
