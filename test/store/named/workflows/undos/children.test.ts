@@ -121,6 +121,19 @@ test('a refused child fails its final invoke, and a redrive sends a new child', 
   t.deepEqual((await next()).renewed('charge', 'part'), ['charge', 'part']);
 });
 
+test('the refused child of a final invoke makes undos too late if it is redriven and acknowledged', async (t) => {
+  const { child, next, settle, status, client, run } = await startParent(t, 'final');
+  await child.nack({ dead: true });
+  await settle();
+  await run(client.admin.redrive('parts', 'default', { all: true }));
+  await (await next('parts')).ack();
+  await settle();
+  like(t, await status(), { details: { undos: { pending: 0, is_too_late: true } } });
+  const again = await next();
+  await again.awaitInvoke('part');
+  t.false((await again.undoAll('no parts')).includes('charge'));
+});
+
 test('a redrive after the undos keeps the invoke of an acknowledged child that has undos of its own', async (t) => {
   const { child, next, redrive } = await startParent(t);
   await child.steps('pack');

@@ -244,10 +244,12 @@ export class Undos {
   childAcknowledged(group: LeaseGroup, journal: JournalName, name_hash: number): void {
     const state = this.of(journal);
     if (state === undefined || state.is_done) return;
-    const has_undo = this.#journals.sections.starts.list(journal, name_hash).some(({ undo_hash }) => undo_hash !== 0);
+    const starts = this.#journals.sections.starts.list(journal, name_hash);
+    const has_undo = starts.some(({ undo_hash }) => undo_hash !== 0);
+    // A final invoke counts even if it was refused, because an operator may have redriven its child since.
+    const is_final = starts.some(({ undo_hash }) => undo_hash === 0);
     const was_to_stop = !has_undo && (state.undoes_all || this.#hasAbort(journal));
-    if (was_to_stop || this.openFinal(journal, name_hash) !== undefined)
-      this.save(group, journal, { ...state, is_irreversible: true });
+    if (was_to_stop || is_final) this.save(group, journal, { ...state, is_irreversible: true });
   }
 
   /** Notes that a child or one of its descendants has begun a step with an undo. */
