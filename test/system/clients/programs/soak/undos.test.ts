@@ -1,12 +1,11 @@
-/** Generated workflows with undos leave right ledgers, whatever disturbs them. The soak runs many more of them. */
+/** Generated workflows with undos leave right ledgers, whatever disturbs them. */
 import test from 'ava';
 import { sharedServer } from '../../../../support/node.js';
 import { SEED } from '../../../../support/seeded.js';
-import { IS_SOAK } from '../../../../support/tiers.js';
 import { TEST_TIMEOUT_MS } from '../../../../support/waiting.js';
+import { runTrees } from '../undos/campaign.js';
+import { countCases } from '../undos/cases.js';
 import { CLIENTS } from '../worker_process.js';
-import { runTrees } from './campaign.js';
-import { countCases } from './cases.js';
 
 const url = await sharedServer();
 
@@ -15,20 +14,19 @@ for (const [at, { name, can_run, ...client }] of CLIENTS.entries()) {
   declare(
     `${name}: an acknowledged workflow has each effect once, and an aborted one has undone its steps`,
     async (t) => {
-      t.timeout((IS_SOAK ? 10 : 3) * TEST_TIMEOUT_MS);
+      t.timeout(10 * TEST_TIMEOUT_MS);
       const { histories, violations } = await runTrees(t, url, {
         seed: SEED + 2 * at,
-        waves: IS_SOAK ? 20 : 1,
+        waves: 20,
         ...client,
       });
       const cases = Object.entries(countCases(histories));
       t.log(cases.map(([what, count]) => `${count} ${what}`).join(', '));
       t.deepEqual(violations, []);
-      if (IS_SOAK)
-        t.deepEqual(
-          cases.filter(([, count]) => count === 0),
-          [],
-        );
+      t.deepEqual(
+        cases.filter(([, count]) => count === 0),
+        [],
+      );
     },
   );
 }
