@@ -9,7 +9,7 @@ import type { NewSignal } from '../../../../src/ts/store_client/queues/workflows
 import type { Random } from '../../../support/random.js';
 import { unlessPassing } from '../clients.js';
 import { listDelayed } from '../pages.js';
-import { LEASE_MS, type Process } from '../workflows/handler.js';
+import { LEASE_MS, type Process, repeatedly } from '../workflows/handler.js';
 import type { Reporter } from '../workflows/rules.js';
 import { CHATS, chargeAt, END, ERRANDS, leaseOf, ONCE, SAID, type Surroundings, Turn, WAITS } from './handler.js';
 import { Conversation, type SentSignal } from './rules.js';
@@ -55,12 +55,10 @@ export class Conversations implements Surroundings {
   /** Passes each program to `launch`, after `create`. A program runs while its process is alive. */
   start(launch: (role: string, program: (client: Process) => Promise<void>) => void): void {
     const repeat = (role: string, pause_mean_ms: number, step: (client: Process) => Promise<unknown>): void =>
-      launch(`conversation ${role}`, async (client) => {
-        while (client.alive) {
-          await tolerate(step(client));
-          await client.sleep(this.random.wait(pause_mean_ms));
-        }
-      });
+      launch(
+        `conversation ${role}`,
+        repeatedly(this.random, pause_mean_ms, (client) => tolerate(step(client))),
+      );
     repeat('sender', 40, (each) => this.#say(each));
     repeat('operator', 150, (each) => this.#operate(each));
     for (const group of this.#groups) repeat('worker', 40, (each) => this.#work(each, group));

@@ -10,7 +10,7 @@ import type { Random } from '../../../support/random.js';
 import { unlessPassing } from '../clients.js';
 import { leaseOf, type Surroundings } from '../conversations/handler.js';
 import { listDelayed } from '../pages.js';
-import { LEASE_MS, type Process } from '../workflows/handler.js';
+import { LEASE_MS, type Process, repeatedly } from '../workflows/handler.js';
 import type { Reporter } from '../workflows/rules.js';
 import { Attempt, type Known } from './handler.js';
 import { Ledger } from './ledger.js';
@@ -75,12 +75,10 @@ export class OrderPrograms implements Surroundings {
   /** Passes each program to `launch`, after `create`. A program runs while its process is alive. */
   start(launch: (role: string, program: (client: Process) => Promise<void>) => void): void {
     const repeat = (role: string, pause_mean_ms: number, step: (client: Process) => Promise<unknown>): void =>
-      launch(`order ${role}`, async (client) => {
-        while (client.alive) {
-          await tolerate(step(client));
-          await client.sleep(this.random.wait(pause_mean_ms));
-        }
-      });
+      launch(
+        `order ${role}`,
+        repeatedly(this.random, pause_mean_ms, (client) => tolerate(step(client))),
+      );
     repeat('sender', 300, (client) => this.#send(client));
     repeat('operator', 100, (client) => this.#operate(client));
     for (const queue of [...QUEUES, ...QUEUES]) repeat('worker', 80, (client) => this.#work(client, queue));

@@ -132,3 +132,17 @@ export class Attempt {
     return fate !== 'stall';
   }
 }
+
+/** Returns a program that repeats a step with random pauses, for as long as its process is alive. */
+export function repeatedly(
+  random: Random,
+  pause_mean_ms: number,
+  step: (client: Process) => Promise<unknown>,
+): (client: Process) => Promise<void> {
+  return async (client) => {
+    while (client.alive) {
+      await step(client);
+      await client.sleep(random.wait(pause_mean_ms));
+    }
+  };
+}

@@ -8,7 +8,7 @@ import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/ca
 import type { Random } from '../../../support/random.js';
 import { unlessPassing } from '../clients.js';
 import { listDelayed } from '../pages.js';
-import { Attempt, LEASE_MS, type Process, type Workload } from './handler.js';
+import { Attempt, LEASE_MS, type Process, repeatedly, type Workload } from './handler.js';
 import { type Reporter, WorkflowRules } from './rules.js';
 import { drawJob, FAILED, FLOWS, type Job, messageOf, PLACES, type Place, SCRATCH, SIGNAL, TASKS } from './trees.js';
 
@@ -85,12 +85,10 @@ export class WorkflowPrograms implements Workload {
   /** Passes each program to `launch`. A program runs while its process is alive. */
   start(launch: (role: string, program: (client: Process) => Promise<void>) => void): void {
     const repeat = (role: string, pause_mean_ms: number, step: (client: Process) => Promise<unknown>): void =>
-      launch(`workflow ${role}`, async (client) => {
-        while (client.alive) {
-          await tolerate(step(client));
-          await client.sleep(this.random.wait(pause_mean_ms));
-        }
-      });
+      launch(
+        `workflow ${role}`,
+        repeatedly(this.random, pause_mean_ms, (client) => tolerate(step(client))),
+      );
     repeat('sender', 700, (client) => this.#send(client));
     repeat('operator', 300, (client) => this.#operate(client));
     repeat('signaller', 150, async (client) => {
