@@ -30,7 +30,7 @@ export const UNDO_MUTANTS: readonly PlantedMutant[] = [
     name: 'a purge, a drop and a cancel remove a workflow with open undos',
     violation: /removed without undo:/,
     changes: [
-      { file: `${FOLDER}/undos.js`, from: 'has_open_undos = hasOpenUndos(state) &&', to: 'has_open_undos = false &&' },
+      { file: `${FOLDER}/undos.js`, from: 'has_open_undos = mayStillUndo(state) &&', to: 'has_open_undos = false &&' },
     ],
   },
 ];

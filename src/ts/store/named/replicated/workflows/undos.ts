@@ -318,7 +318,7 @@ export class Undos {
   }
 
   #mark(group: LeaseGroup, id: number, state: UndoState): void {
-    const has_open_undos = hasOpenUndos(state) && !group.control?.isAborted(id);
+    const has_open_undos = mayStillUndo(state) && !group.control?.isAborted(id);
     // A redrive renews the keys of undone steps only after its last undo.
     const blocks_replay = (state.had_undo || state.child_had_undo) && (!state.was_acknowledged || state.restarts);
     markUndos(this.#partition, group, id, { has_open_undos, blocks_replay });
@@ -340,6 +340,6 @@ function isSettled({ is_irreversible, was_acknowledged, had_undo }: UndoState): 
   return is_irreversible || (was_acknowledged && had_undo);
 }
 
-function hasOpenUndos(state: UndoState): boolean {
+function mayStillUndo(state: UndoState): boolean {
   return state.pending > 0 && (state.restarts || !isSettled(state));
 }
