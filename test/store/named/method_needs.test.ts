@@ -50,6 +50,7 @@ const CASES: readonly Case[] = [
   ['Settle', { send_counts: [0] }, 3, ANY],
   ['ReplayGroup', {}, ANY],
   ['ReplayGroup', { only_skipped: true }, 7],
+  ['ReplayGroup', { only_purged: true }, 8],
   ['ReplayGroup', { only_skipped: true, new_keys: true }, 8],
   ['PurgeGroup', { force: true }, 8],
   ['PurgeMatching', {}, 3],

@@ -113,12 +113,14 @@ class BaseGroup:
         since: datetime,
         *,
         only_skipped: bool = False,
+        only_purged: bool = False,
         new_keys: bool = False,
         on_left_out: OnLeftOut | None = None,
     ) -> Future[int]:
         """Delivers again the messages that became ready at or after `since`. Returns their number.
 
         With `only_skipped`, it leaves out those that the group has had, which suits a corrected filter.
+        With `only_purged`, it brings back just the messages that the group has purged, and workflows continue.
         With `new_keys`, the messages and their steps get new idempotency keys, so that their work takes effect again.
         That needs a queue with `stable_keys`. Without it, the replay leaves out the workflows with undos that have not
         succeeded, and reports their number as `purge` does.
@@ -126,6 +128,8 @@ class BaseGroup:
         body: Json = {"since": to_instant("since", since)}
         if only_skipped:
             body["only_skipped"] = True
+        if read_flag("only_purged", only_purged):
+            body["only_purged"] = True
         if read_flag("new_keys", new_keys):
             body["new_keys"] = True
         return self._change("replay", body, on_left_out)

@@ -115,6 +115,7 @@ const FEATURE_LEVELS = {
   added_kinds: [8, 'add_kinds'],
   undos: [8, 'a step with an undo, or a final step,'],
   workflow_versions: [8, 'the version of a workflow'],
+  replay_of_purged: [8, 'replaying the purged messages'],
   yielding: [8, 'letting other messages pass a postponed one'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
 

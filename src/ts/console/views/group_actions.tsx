@@ -73,7 +73,9 @@ export function GroupActions({
 
 function Replay({ queue, group: { name }, stable_keys }: ReplayProps): JSX.Element {
   const submit = async (field: FieldReader): Promise<string | JSX.Element> => {
-    const body = { since: new Date(field('since')).toISOString(), new_keys: newKeysIn(field) };
+    // An older node refuses the field, so it is absent unless the box is checked.
+    const only_purged = field('only_purged') !== '' || undefined;
+    const body = { since: new Date(field('since')).toISOString(), only_purged, new_keys: newKeysIn(field) };
     const reply = await request<Counts>('POST', queuePath(queue, 'groups', name, 'replay'), body);
     return withLeftOut(`Replayed ${plural(reply.count, 'message')}.`, reply, 'replay');
   };
@@ -91,6 +93,9 @@ function Replay({ queue, group: { name }, stable_keys }: ReplayProps): JSX.Eleme
         The PostgreSQL inbox skips claimed messages. To repeat their work, see "Redo claimed messages" in the manual.
       </p>
       <TimeField label="Since" name="since" initial={clusterNow() - REPLAY_DEFAULT_MS} />
+      <label class="check">
+        <input type="checkbox" name="only_purged" /> Bring back just the purged messages, whose workflows then continue
+      </label>
       {stable_keys && <NewKeys />}
     </FormDialog>
   );

@@ -154,7 +154,7 @@ export const QUEUE_METHODS = {
       },
     } },
   ReplayGroup: { kind: 'change', request: 'ReplayGroupRequest', response: 'CountResponse', is_unrepeatable: true,
-    needs: { fields: { only_skipped: 'replay_of_skipped', new_keys: 'new_keys' } } },
+    needs: { fields: { only_skipped: 'replay_of_skipped', only_purged: 'replay_of_purged', new_keys: 'new_keys' } } },
   PurgeGroup: { kind: 'change', request: 'PurgeRequest', response: 'CountResponse', is_unrepeatable: true,
     needs: { fields: { force: 'open_undos' } } },
   PurgeMatching: { kind: 'change', request: 'PurgeMatchingRequest', response: 'PurgeMatchingResponse',

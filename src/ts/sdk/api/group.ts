@@ -20,6 +20,12 @@ export interface ReplayOptions extends Pick<RemovalOptions, 'onLeftOut'> {
    */
   readonly onlySkipped?: boolean | undefined;
   /**
+   * Brings back just the messages that the group has purged. A workflow continues where the purge has stopped it, and a
+   * message that is not due yet waits for its time.
+   * @default false
+   */
+  readonly onlyPurged?: boolean | undefined;
+  /**
    * Gives the messages and their steps new idempotency keys, so that their work takes effect again: neither a provider nor
    * the inbox skips it. The queue needs `stableKeys`.
    * @default false
@@ -33,7 +39,7 @@ type Json = Readonly<Record<string, unknown>>;
 const TENANTS_OPTIONS = new OptionReader<{ readonly limit?: number }>('tenants', { limit: 'number' });
 const REPLAY_OPTIONS = new OptionReader<ReplayOptions>(
   'replay',
-  { onlySkipped: 'boolean', newKeys: 'boolean', onLeftOut: 'function' },
+  { onlySkipped: 'boolean', onlyPurged: 'boolean', newKeys: 'boolean', onLeftOut: 'function' },
   'refuse',
 );
 const PURGE_OPTIONS = new OptionReader<RemovalOptions>(
@@ -170,17 +176,18 @@ export class Group {
    * out the workflows that have had a step with an undo, unless they are acknowledged.
    */
   async replay(since: Date | number, options?: ReplayOptions): Promise<number> {
-    const { onlySkipped, newKeys, onLeftOut } = REPLAY_OPTIONS.read(withoutIndex(options, this.#session));
+    const { onlySkipped, onlyPurged, newKeys, onLeftOut } = REPLAY_OPTIONS.read(withoutIndex(options, this.#session));
     const body = {
       since: formatInstant('since', since, this.#session),
       only_skipped: onlySkipped || undefined,
+      only_purged: onlyPurged || undefined,
       new_keys: newKeys || undefined,
     };
     const reply = this.#session.request<CountJson>('POST', `${this.#path}/replay`, {
       body,
       changeOf: this.#queue,
     });
-    const counts = await namingUpgrade('newKeys', 'new_keys', reply, 8);
+    const counts = await namingUpgrade('onlyPurged', 'only_purged', namingUpgrade('newKeys', 'new_keys', reply, 8), 8);
     return reportLeftOut(counts, { action: 'replay', queue: this.#queue, session: this.#session }, { onLeftOut });
   }
 

@@ -38,6 +38,7 @@ const STABLE_REPLAY_EFFECTS =
 interface ReplayOptions extends ClientOptions {
   readonly since: string | number;
   readonly onlySkipped?: true;
+  readonly onlyPurged?: true;
   readonly newKeys?: true;
 }
 
@@ -166,11 +167,13 @@ export function register(program: Command): void {
       ${INBOX_EFFECT}`,
     examples: [
       'phxqueue group replay orders billing --since 2h',
+      'phxqueue group replay orders billing --since 1d --only-purged',
       'phxqueue group replay orders billing --since 2030-01-31T09:00:00Z',
     ],
   })
     .requiredOption('--since <time>', 'A time with its zone, or a duration before now. Required.', parseSince)
     .option('--only-skipped', 'Leave out the messages that the group has had, as after you have corrected its kinds.')
+    .option('--only-purged', 'Bring back just the purged messages. Workflows continue, and delays stay.')
     .option(
       '--new-keys',
       'Give the messages and their steps new idempotency keys, so that their work takes effect again. The queue needs --stable-keys.',
@@ -191,12 +194,12 @@ export function register(program: Command): void {
         }>('GET', queuePath(queue)),
       );
       const reply = await post(options, queuePath(queue, 'groups', group, 'replay'), {
-        body: { since, only_skipped: options.onlySkipped, new_keys: options.newKeys },
+        body: { since, only_skipped: options.onlySkipped, only_purged: options.onlyPurged, new_keys: options.newKeys },
         changeOf: queue,
       });
       printResult(options, reply, () => print(`Replaying ${formatCount(reply.count, 'message')} to ${group}.`));
       noteLeftOut(reply.left_out, 'replay');
-      if (!options.json && !options.onlySkipped && !options.newKeys && reply.count > 0)
+      if (!options.json && !options.onlySkipped && !options.onlyPurged && !options.newKeys && reply.count > 0)
         printError(stable_keys ? STABLE_REPLAY_EFFECTS : REPLAY_EFFECTS);
       if (Date.parse(history_since) > Date.parse(since))
         printError(`The history of ${queue} has no message from before ${history_since}.`);
@@ -207,7 +210,7 @@ export function register(program: Command): void {
   const purge = add('purge', {
     summary: "Discard a group's messages, except its dead letters.",
     details: `Other groups keep theirs. Messages that are not due yet are discarded too.
-      It leaves out the workflows with undos pending.`,
+      It leaves out the workflows with undos pending. While the history has the messages, group replay --only-purged brings them back.`,
     examples: [
       'phxqueue group purge orders billing',
       'phxqueue group purge orders billing --tenant acme --kind export --dry-run',

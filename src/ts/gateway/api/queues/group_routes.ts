@@ -207,6 +207,12 @@ const replayGroup = route({
     only_skipped: Type.Optional(
       Type.Boolean({ description: 'From feature level 7: leaves out the messages that the group has had.' }),
     ),
+    only_purged: Type.Optional(
+      Type.Boolean({
+        description:
+          'From feature level 8: brings back just the messages that the group has purged. Workflows continue, and delays stay.',
+      }),
+    ),
     new_keys: Type.Optional(
       Type.Boolean({
         description: 'Gives the messages new keys, so that their work takes effect again. Needs `stable_keys`.',

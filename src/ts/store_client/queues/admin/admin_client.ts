@@ -38,6 +38,8 @@ export type DeadLetterSelection = ({ readonly ids: readonly string[] } | { reado
 export interface ReplayMode {
   /** Leaves out the messages that the group has had. */
   readonly only_skipped?: boolean | undefined;
+  /** Brings back just the messages that the group has purged. */
+  readonly only_purged?: boolean | undefined;
   /** Gives the messages new keys. */
   readonly new_keys?: boolean | undefined;
 }
@@ -104,10 +106,10 @@ export class AdminClient {
     group: string,
     since_ms: number,
     options?: CallOptions & Pick<UndoOptions, 'onLeftOut'>,
-    { only_skipped, new_keys }: ReplayMode = {},
+    { only_skipped, only_purged, new_keys }: ReplayMode = {},
   ): Promise<number> {
     checkInteger('since_ms', since_ms, 0);
-    const fields = { since_ms, only_skipped, new_keys };
+    const fields = { since_ms, only_skipped, only_purged, new_keys };
     return this.#catalog.withGroup(queue, group, options, async (target) => {
       await this.#connection.levels.checkRequest('ReplayGroup', fields, options, target.queue.partitions);
       // The settings of a cached entry may be stale.

@@ -301,6 +301,11 @@ function applyReplay(
   const { only_skipped, renewal } = replay;
   const entered_before = group.ledger.entered.count;
   const from = partition.positionSince(replay.since_ms);
+  if (replay.only_purged) {
+    partition.laneGroup(group.entry.group_id).replay.rewindPurged(from);
+    partition.shared?.catchUp(now.steps());
+    return { count: replay.estimated_count, left_out: 0 };
+  }
   const left_out = group instanceof LaneGroup ? group.replay.leftOutFrom(from, only_skipped, renewal).count : 0;
   const count = group.rewind(from, only_skipped, renewal);
   partition.shared?.catchUp(now.steps());

@@ -68,7 +68,7 @@ export abstract class LeaseGroup {
   ledger = new Ledger();
   /** Null until the group has an abort or keeps times. */
   control: GroupControl | null = null;
-  /** Null until the group has the setting `kinds`, or replays its skipped messages. */
+  /** Null until the group has the setting `kinds`, or replays its skipped or purged messages. */
   filter: KindFilter | null = null;
   /** Null until a replay or a redrive has had `new_keys`. */
   renewals: Renewals | null = null;

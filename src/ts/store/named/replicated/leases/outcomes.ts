@@ -57,6 +57,8 @@ export class Outcomes {
     skipped: new PositionSet(),
     unknown: new PositionSet(),
   };
+  /** With `stable_keys`: the positions that a replay has covered after the group had acknowledged them or given them up. */
+  readonly finished_before = new PositionSet();
   /** The number of attempts that have ever failed. */
   failed_count = 0;
   readonly #summaries = new RowTable(SUMMARY);
@@ -66,7 +68,7 @@ export class Outcomes {
   /** The size with which the outcomes count against `STATE_BYTES_MAX`. */
   get state_bytes(): number {
     const { purged, expired, skipped, unknown } = this.bulk;
-    let bytes = purged.bytes + expired.bytes + skipped.bytes + unknown.bytes;
+    let bytes = purged.bytes + expired.bytes + skipped.bytes + unknown.bytes + this.finished_before.bytes;
     if (!this.has_rows) return bytes;
     bytes += this.#summaries.state_bytes;
     for (const table of this.#errors) bytes += table.state_bytes;

@@ -110,6 +110,20 @@ const SECTIONS: Readonly<Record<string, PartitionSection>> = {
       while (reader.left > 0) useRedriveCounts(partition.group(reader.u32())).decode(reader);
     },
   },
+  finished_before: {
+    isUsed: ({ shared }) => shared?.groups.some(({ outcomes }) => outcomes.finished_before.count > 0) === true,
+    encode({ shared }, writer) {
+      for (const { outcomes } of shared?.groups ?? []) outcomes.finished_before.encode(writer);
+    },
+    decode({ shared }, reader) {
+      for (const { outcomes } of shared?.groups ?? []) outcomes.finished_before.decode(reader);
+    },
+  },
+  purged_due_times: {
+    isUsed: ({ control }) => control !== null && control.purged_delays.due_times.count > 0,
+    encode: ({ control }, writer) => control?.purged_delays.due_times.encode(writer),
+    decode: (partition, reader) => partition.useControl().purged_delays.due_times.decode(reader),
+  },
 };
 
 /** Whether a partition uses any section. */

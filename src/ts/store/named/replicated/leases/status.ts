@@ -78,6 +78,12 @@ export function statusesOf(partition: Partition, id: number, now: Times): GroupS
   return groups.map((group, at) => ({ group, status: statuses[at] ?? forgotten }));
 }
 
+/** The outcome of a message that a group has finished. Undefined if the partition's tables do not have it. */
+export function lastOutcomeOf(partition: Partition, group: LeaseGroup, id: number): MessageOutcome | undefined {
+  const copies = { delayed: partition.delayed.table.firstWithId(id), shared: partition.copiesOf(id) };
+  return (endedStatus(partition, group, id, copies) ?? settledStatus(group, id, copies.shared))?.outcome;
+}
+
 /** The status of one of a group's dead letters, whatever has happened to a replay of its message. */
 export function statusOfDeadLetter(group: LeaseGroup | undefined, dead: MessageRef): MessageStatus {
   return withDetails(group, deadStatus(group, dead), dead);

@@ -22,7 +22,13 @@ import { applySignal, checkSignal, LATE } from '../workflows/signals.js';
 import type { RowOutcome } from './recent_verdicts.js';
 
 /** The outcomes that show that a group has delivered a message, or no longer knows whether it has. */
-const DELIVERED_OUTCOMES: readonly (string | undefined)[] = ['acknowledged', 'dead_lettered', 'unknown'];
+const DELIVERED_OUTCOMES: readonly (string | undefined)[] = [
+  'acknowledged',
+  'dead_lettered',
+  'purged',
+  'expired',
+  'unknown',
+];
 
 /** The outcome of a command of controls. */
 export interface ControlsResult {

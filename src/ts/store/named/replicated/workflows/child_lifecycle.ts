@@ -90,6 +90,9 @@ export class ChildLifecycle {
     const keeps_ack = ending === 'acknowledged' && (child.flags & ChildFlag.keeps_ack) !== 0;
     // Only a replay of the message has been discarded. The dead letter may still be redriven.
     if ((ending === 'purged' || ending === 'expired') && this.#phaseOf(id) === 'dead') return;
+    // Its parent takes this end for a refusal, and undoes the steps on which the child relies.
+    if ((ending === 'purged' || ending === 'expired') && child.flags & ChildFlag.fails_if_refused)
+      this.#partition.useControl().of(this.#partition.laneGroup(child.group_id)).excludeFromReplays(id);
     const details = detailsOf(group, id, ending, result);
     if (ending === 'dead_lettered' && hasFeature(this.#partition.level, 'dead_children')) {
       this.#becomeDead(child, details);

@@ -6,6 +6,8 @@ import { JOURNAL_ENTRIES_MAX, SIGNAL_IDS_KEPT, UNREAD_SIGNALS_MAX } from '../../
 import { Verdict } from '../../../../protocol/queues/verdicts.js';
 import { checkLimit, StepKind } from '../../../../protocol/queues/workflows.js';
 import type { CommandContext } from '../leases/command.js';
+import { endNewJournal, keepsSignals } from '../leases/control/resumable.js';
+import type { LaneGroup } from '../leases/lanes/lane_group.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
 import type { RecordLocation } from '../leases/message_ref.js';
 import type { Partition } from '../leases/partition.js';
@@ -20,9 +22,9 @@ import { watchSignal } from './watched_signals.js';
 /** The result of a signal's command is the number of groups that did not have it, plus this if it is late. */
 export const LATE = 2 ** 20;
 
-/** An unfinished group that lacks a signal. */
+/** A group that lacks a signal, and has yet to finish its message or may get it again. */
 interface Recipient {
-  readonly group: LeaseGroup;
+  readonly group: LaneGroup;
   readonly signals: readonly Signal[];
   /** Whether the group's wait of the signal's name has ended or passed its deadline, and no later wait takes that name. */
   readonly is_late: boolean;
@@ -46,7 +48,9 @@ export function checkSignal(partition: Partition, command: SignalCommand, now: M
     if (is_unfinished && group.is_behind) throw new QueueError('unavailable', 'a replay of the group is starting');
     const was_late = findCopy(group, command);
     if (was_late !== undefined) copies.push(was_late);
-    else if (is_unfinished) recipients.push(recipientOf(group, command, now));
+    // A sender that waits for a reader must not wait for a repair.
+    else if (is_unfinished || (!command.is_watched && keepsSignals(partition, group, command.id)))
+      recipients.push(recipientOf(group, command, now));
     // Below feature level 5, one full group is enough to refuse the signal.
     if (!hasFeature(now.level, 'signal_queues') && recipients.at(-1)?.is_full) refuseAsFull();
   }
@@ -73,7 +77,8 @@ export function applySignal(partition: Partition, command: SignalCommand, now: C
   for (const { group, signals, is_full, is_late: has_ended_wait } of recipients) {
     const workflows = partition.useControl().useWorkflows();
     const { journals } = workflows;
-    const journal = journals.get(group, id) ?? journals.create(id);
+    const earlier = journals.get(group, id);
+    const journal = earlier ?? journals.create(id);
     const wait = journals.waitOf(group, id);
     const is_awaited = wait?.kind === StepKind.signal && wait.name_hash === name_hash;
     // Below feature level 5, a wait pauses while the cluster is down, so it can last beyond its deadline.
@@ -85,9 +90,12 @@ export function applySignal(partition: Partition, command: SignalCommand, now: C
     else if (signals.filter((each) => each.is_late && !isTimeout(each)).length < UNREAD_SIGNALS_MAX)
       addRow(journals, journal, { name_hash, time_ms, is_late }, now.locate(command.record));
     if (id_hash !== 0) remember(journals, journal, id_hash, is_late, has_reads && is_full);
+    const is_unfinished = isUnfinished(partition, group, id);
     // A message that was both redriven and replayed has ended once, and waits again.
-    if (journal.phase >= Phase.ended) journal.phase = Phase.queued;
+    if (is_unfinished && journal.phase >= Phase.ended) journal.phase = Phase.queued;
     journals.save(group, journal);
+    if (!is_unfinished && earlier === undefined) endNewJournal(partition, group, id);
+    if (!is_unfinished) workflows.countHistory(id);
     // The handler's code may have changed, and may no longer contain its wait.
     if ((has_queues && !is_late) || is_awaited) workflows.wake(group, id);
   }
@@ -122,7 +130,7 @@ function findCopy(group: LeaseGroup, { id, name_hash, id_hash }: SignalCommand):
   return first && (first.is_late || first.is_gap);
 }
 
-function recipientOf(group: LeaseGroup, command: SignalCommand, { wall_ms, level }: Moment): Recipient {
+function recipientOf(group: LaneGroup, command: SignalCommand, { wall_ms, level }: Moment): Recipient {
   const { id, name_hash, sent_ms, first_verdict } = command;
   const was_late = first_verdict === Verdict.late;
   const journals = group.workflows?.journals;

@@ -142,6 +142,12 @@ export class Workflows {
     this.countHistory(id);
   }
 
+  /** Ends the journal of a message that its group had finished before the journal was created. */
+  endUnstarted(group: LeaseGroup, id: number): void {
+    const journal = this.journals.get(group, id);
+    if (journal !== undefined) this.journals.save(group, { ...journal, phase: Phase.ended, since_ms: this.wall_ms });
+  }
+
   /** Returns the acks with unread signals since the last call. */
   takeUnreadEnds(): UnreadEnd[] {
     return this.#unread_ends.splice(0);
@@ -185,7 +191,9 @@ export class Workflows {
       if (journal === undefined || (group !== undefined && isUnfinished(partition, group, id))) continue;
       if (group !== undefined && journal.phase < Phase.ended) this.ended(group, id, 'purged');
       const may_return = journal.phase === Phase.forwarded && journal.since_ms > this.released_ms;
-      const is_needed = group && (may_return || partition.messages.firstWithId(id) || group.dead.firstWithId(id));
+      const is_delayed = hasFeature(this.level, 'replay_of_purged') && partition.delayed.table.firstWithId(id);
+      const is_stored = is_delayed || partition.messages.firstWithId(id);
+      const is_needed = group && (may_return || is_stored || group.dead.firstWithId(id));
       if (!is_needed) this.dropJournal(group_id, id);
     }
     this.countHistory(id);

@@ -67,8 +67,8 @@ export class GroupControl {
     else this.#aborted_delays?.delete(id);
   }
 
-  /** Notes that the group's `kinds` have changed, and with them the delayed messages that it counts. */
-  filterChanged(): void {
+  /** Notes that the group now counts other delayed messages, as after a change of its `kinds`. */
+  recountDelayed(): void {
     this.#aborted_delays = null;
   }
 
@@ -282,6 +282,11 @@ export class GroupControl {
   decode(reader: SectionReader): void {
     this.abort_count = reader.u64();
     for (const part of [this.aborts, this.aborted, this.gaps, this.replayed, this.times]) part.decode(reader);
+  }
+
+  /** Keeps a message that the group has finished out of its replays. */
+  excludeFromReplays(id: number): void {
+    for (const ref of this.#partition.copiesOf(id)) this.#skip(ref);
   }
 
   /** Whether a replay is about to end a message's lease, and to clear its journal. */

@@ -65,7 +65,7 @@ export class JobControl {
   get state_bytes(): number {
     let bytes = this.unique.state_bytes + this.replaced.bytes + this.aborted.bytes + this.#retries.state_bytes;
     for (const { control } of this.#groups) bytes += control?.state_bytes ?? 0;
-    bytes += this.returning_steps.state_bytes + this.may_have_run.bytes;
+    bytes += this.returning_steps.state_bytes + this.may_have_run.bytes + this.purged_delays.due_times.state_bytes;
     bytes += this.outbox_ids?.state_bytes ?? 0;
     return bytes + (this.workflows?.state_bytes ?? 0) + this.earlier.state_bytes + this.purged_delays.state_bytes;
   }
@@ -218,6 +218,7 @@ export class JobControl {
     this.replaced.delete(position);
     this.workflows?.history.positions.delete(position);
     this.aborted.delete(position);
+    this.purged_delays.due_times.remove(position);
     for (const { control, undo_marks } of this.#groups) {
       undo_marks?.removed(position);
       control?.aborted.delete(position);

@@ -24,8 +24,8 @@ export function isLostLetter(group: LeaseGroup | undefined, id: number): boolean
 }
 
 /**
- * Marks the unfinished messages and the dead letters of a partition that has gone back in time, if its queue has
- * `stable_keys`. A message that is still not due at `restored_ms` cannot have begun.
+ * Marks the unfinished messages, the dead letters and the purged messages of a partition that has gone back in time, if
+ * its queue has `stable_keys`. A message that is still not due at `restored_ms` cannot have begun.
  */
 export function markMayHaveRun(partition: Partition, restored_ms: number): void {
   if (!partition.settings.stable_keys) return;
@@ -36,6 +36,7 @@ export function markMayHaveRun(partition: Partition, restored_ms: number): void 
     mark(group.refsIn(group.waiting, 0));
     mark(group.refsIn(group.taken, 0));
     mark(group.dead.from(0));
+    mark(group.refsIn(group.outcomes.bulk.purged, 0));
     if (group.filter !== null) mark(group.refsIn(group.filter.unexamined, 0));
   }
   if (partition.groups.size === 0) mark(partition.messages.from(partition.history_end));

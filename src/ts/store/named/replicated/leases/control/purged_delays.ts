@@ -1,8 +1,10 @@
+import { hasFeature } from '../../../../../common/queue_api/feature_levels.js';
 import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
 import { PositionSet } from '../collections/position_set.js';
 import type { LaneGroup } from '../lanes/lane_group.js';
 import { type MessageRef, movedRef } from '../message_ref.js';
 import type { Partition } from '../partition.js';
+import { RowTable } from '../row_table.js';
 import type { StepBudget } from '../step_budget.js';
 
 /** The cost in steps of removing a delayed message. */
@@ -11,9 +13,11 @@ const REMOVE_COST = 0.5;
 /**
  * From level 5 on: the delayed messages that some groups have purged, and that stay because other groups need them. A
  * group counts such a message as discarded at the purge, and does not get it when it falls due. Once every group has
- * purged a message, it moves to the history.
+ * purged a message, it moves to the history. From level 8 on, a group can take its purge back in both places.
  */
 export class PurgedDelays {
+  /** When the messages that have moved to the history were due, by their positions there. It has a section of its own. */
+  readonly due_times = new RowTable({ due_ms: 'time_ms' } as const);
   /** By group id: positions in the table of delayed messages. No set is empty. */
   readonly #by_group = new Map<number, PositionSet>();
   /** The positions that every group has purged. Ticks remove their messages from that table. */
@@ -76,6 +80,52 @@ export class PurgedDelays {
     return groups;
   }
 
+  /** Takes back a group's purge of one message. Returns false unless the group has purged it before it was due. */
+  restore(group: LaneGroup, id: number): boolean {
+    const partition = this.#partition;
+    const [moved] = partition.copiesOf(id);
+    if (moved !== undefined) return this.returnToDelay(group, moved);
+    const ref = partition.delayed.table.firstWithId(id);
+    if (ref === undefined || !group.hasPurgedDelayed(ref.position)) return false;
+    const purgers = this.take(ref.position);
+    // This lets the filters count the message again, as `mark` expects.
+    for (const { filter } of purgers) filter?.countDelayed(ref, 1);
+    this.mark(
+      ref.position,
+      purgers.filter((each) => each !== group),
+    );
+    partition.control?.earlier.open(id);
+    return true;
+  }
+
+  /** Takes back a group's purges of the messages that are still delayed. */
+  restoreAll(group: LaneGroup): void {
+    if (!this.#by_group.delete(group.entry.group_id)) return;
+    this.#unneeded.clear();
+    group.filter?.recountDelayed();
+    group.control?.recountDelayed();
+  }
+
+  /** Reverses the move of a message to the history, for one group. Returns false if it has not moved there before it was due. */
+  returnToDelay(group: LaneGroup, moved: MessageRef): boolean {
+    const partition = this.#partition;
+    const row = this.due_times.get(moved.position);
+    if (row === undefined) return false;
+    // Another group's replay may be about to return the message too.
+    const others = (partition.shared?.groups ?? []).filter(
+      (each) =>
+        each !== group && each.outcomes.bulk.purged.has(moved.position) && !each.filter?.unexamined.has(moved.position),
+    );
+    const ref = movedRef(moved, partition.newPosition(), row.due_ms);
+    partition.delayed.add(ref);
+    this.mark(ref.position, others);
+    partition.shared?.remove(moved, true);
+    partition.control?.earlier.open(ref.id);
+    for (const { control } of partition.groups.values()) if (control?.isAborted(ref.id)) control.recountDelayed();
+    partition.control?.workflows?.countHistory(ref.id);
+    return true;
+  }
+
   /** Forgets all positions, after the table of delayed messages has been cleared. */
   clear(): void {
     this.#by_group.clear();
@@ -132,7 +182,7 @@ export class PurgedDelays {
     else this.#moveToHistory(ref);
   }
 
-  /** Keeps the status of a message. Replays and new groups skip it, because they would deliver it before its time. */
+  /** Keeps the status of a message. New groups and ordinary replays skip it, because they would deliver it before its time. */
   #moveToHistory(not_due: MessageRef): void {
     const partition = this.#partition;
     const control = partition.useControl();
@@ -141,6 +191,8 @@ export class PurgedDelays {
     partition.makeReady(ref, not_due);
     control.aborted.add(ref.position);
     for (const group of partition.shared?.groups ?? []) control.of(group).aborted.add(ref.position);
+    if (hasFeature(partition.level, 'replay_of_purged'))
+      this.due_times.put({ key: ref.position, due_ms: not_due.time_ms });
     control.ended(ref.id);
   }
 }

@@ -183,6 +183,7 @@ export class Endings {
     const group = this.#group;
     const { outcomes } = group;
     outcomes.clearBulk(position);
+    if (outcomes.finished_before.count > 0) outcomes.finished_before.delete(position);
     this.#log?.forget(position);
     group.filter?.unexamined.delete(position);
     group.renewals?.removed(position);

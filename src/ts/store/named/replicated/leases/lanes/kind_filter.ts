@@ -13,7 +13,7 @@
  * - `chains` leads from one message of a key to the next without passing the skipped ones.
  * - `delayed_count` spares each request for statistics a scan of the partition's delayed messages.
  *
- * A group gets its filter when it first has `kinds`, or at a replay that is limited to its skipped messages. It keeps the
+ * A group gets its filter when it first has `kinds`, or at a replay that is limited to its skipped or purged messages. It keeps the
  * filter after the setting is removed, because skipped messages may still lie between those of its backlog.
  */
 import { ENTRY_BYTES } from '../collections/number_map.js';
@@ -120,6 +120,11 @@ export class KindFilter {
    */
   countDelayed(ref: MessageRef, sign: 1 | -1): void {
     if (this.#delayed_count !== null && this.#group.getsDelayed(ref)) this.#delayed_count += sign;
+  }
+
+  /** Makes the next read of `delayed_count` scan the messages. */
+  recountDelayed(): void {
+    this.#delayed_count = null;
   }
 
   /** Notes that the group has purged all its delayed messages. */

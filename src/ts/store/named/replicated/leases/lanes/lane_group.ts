@@ -430,7 +430,7 @@ export class LaneGroup extends LeaseGroup {
       // `catchUp` fills while it schedules the backlog again. The group is behind until then.
       this.replay.unscheduleAll();
     }
-    if (this.filter?.configure(this.entry.kinds)) this.control?.filterChanged();
+    if (this.filter?.configure(this.entry.kinds)) this.control?.recountDelayed();
   }
 
   // The log and snapshots.

@@ -20,6 +20,7 @@ import type { MessageSource } from '../lease_group.js';
 import type { MessageRef, MessageSum } from '../message_ref.js';
 import { BULK_OUTCOMES } from '../outcomes.js';
 import { planRenewal } from '../replays/new_keys.js';
+import { isPurgedCopy, purgedCandidates } from '../replays/purged.js';
 import { prepareReplayed, resetJournal } from '../replays/replayed.js';
 import { EXAMINE_COST, SCHEDULE_COST, SEARCH_COST, StepBudget } from '../step_budget.js';
 import type { Backlog } from './backlog.js';
@@ -86,6 +87,7 @@ export class Replay {
     const restarted = renewal === 0 || only_skipped ? replayed : this.#replayable(position);
     if (restarted.count === 0) return 0;
     planRenewal(group, restarted, renewal);
+    if (group.settings.stable_keys) this.#noteFinished(replayed);
     const left_out = this.leftOutFrom(position, only_skipped, renewal);
     if (left_out.count > 0) this.#source.useControl().of(group).gaps.addAll(left_out);
     // Finished messages may lie between the skipped ones and the backlog, so the group needs its own chains.
@@ -99,6 +101,28 @@ export class Replay {
     for (const outcome of BULK_OUTCOMES) group.outcomes.bulk[outcome].deleteAll(replayed);
     group.ledger.entered.merge(this.enterAll(replayed));
     return replayed.count;
+  }
+
+  /** The positions from `first` on that a replay with `only_purged` examines. */
+  purgedFrom(first: number): PositionSet {
+    return purgedCandidates(this.#source, this.#shared, this.#group, first);
+  }
+
+  /** Whether a replay with `only_purged` would bring back the message at one of those positions. */
+  wouldRestore(position: number): boolean {
+    return this.#returnsToDelay(position) || this.#passes(position);
+  }
+
+  /** Starts a replay with `only_purged` from a position. */
+  rewindPurged(first: number): void {
+    const group = this.#group;
+    this.#source.control?.purged_delays.restoreAll(group);
+    const positions = this.purgedFrom(first);
+    if (positions.count === 0) return;
+    // Finished messages may lie between the purged ones and the backlog, so the group needs its own chains.
+    group.filter ??= new KindFilter(this.#source, group);
+    group.filter.unexamined.addAll(positions);
+    this.unscheduleAll();
   }
 
   /** Adds stored messages to the backlog, and returns their sum. The group is then behind. */
@@ -127,23 +151,15 @@ export class Replay {
   catchUp(steps: StepBudget): void {
     const group = this.#group;
     const taken = this.#taken;
-    while (group.filter?.unexamined.count && steps.take(EXAMINE_COST)) this.examine(group.filter.unexamined.first);
+    const unexamined = group.filter?.unexamined;
+    while (unexamined?.count && steps.take(this.#costOfExamining(unexamined.first))) this.examine(unexamined.first);
     while (taken.is_behind && steps.take()) this.#scheduleTaken(taken.first_unscheduled, steps);
     while (group.is_behind && steps.take(SCHEDULE_COST)) this.#scheduleNextOfBacklog(steps);
   }
 
   /** Whether the message at a position has yet to be examined, and will then enter the backlog. */
   willEnter(position: number): boolean {
-    const group = this.#group;
-    const { filter } = group;
-    if (!filter?.unexamined.has(position)) return false;
-    // An unsettled message starts again whatever its kind, or it would overtake the replayed ones of its key.
-    if (!this.#taken.positions.has(position) && !filter.accepts(this.#shared.at(position))) return false;
-    const { control } = this.#source;
-    if (control === null) return true;
-    // An abort for all groups leaves no mark in a group that has skipped the message.
-    if (control.aborted.has(position) && group.outcomes.bulk.skipped.has(position)) return false;
-    return !control.replaced.has(position) && !group.control?.aborted.has(position);
+    return this.#group.filter?.unexamined.has(position) === true && this.#passes(position);
   }
 
   /** Phase 1: adds a replayed message to the backlog if it `willEnter`. Any other message keeps its outcome. */
@@ -153,13 +169,56 @@ export class Replay {
     group.filter?.unexamined.delete(position);
     if (!enters) {
       group.control?.replayed.delete(position);
+      if (this.#returnsToDelay(position))
+        this.#source.control?.purged_delays.returnToDelay(group, this.#shared.at(position));
       return;
     }
     const ref = this.#shared.at(position);
+    const was_purged = group.outcomes.bulk.purged.has(position) || this.#isDuplicate(position);
     group.outcomes.clearBulk(position);
+    if (this.#isDuplicate(position)) group.endings.clearBulkOfOriginal(ref);
+    // A journal that the replay will not clear continues as after a redrive.
+    if (was_purged && !group.control?.replayed.has(position)) group.workflows?.redriven(group, ref.id);
     this.#backlog.addUnscheduled(ref);
     group.ledger.entered.add(ref);
     this.#shared.markOneNeeded(ref);
+  }
+
+  /** Whether an examined message enters the backlog. */
+  #passes(position: number): boolean {
+    const group = this.#group;
+    const ref = this.#shared.at(position);
+    // An unsettled message starts again whatever its kind, or it would overtake the replayed ones of its key.
+    if (!this.#taken.positions.has(position) && !group.accepts(ref)) return false;
+    if (this.#isDuplicate(position) && !isPurgedCopy(this.#source, group, ref)) return false;
+    const { control } = this.#source;
+    if (control === null) return true;
+    // An abort for all groups leaves no mark in a group that has skipped the message.
+    if (control.aborted.has(position) && group.outcomes.bulk.skipped.has(position)) return false;
+    return !control.replaced.has(position) && !group.control?.aborted.has(position);
+  }
+
+  /** Whether an examined message was purged before it was due. Only a replay with `only_purged` examines such a message. */
+  #returnsToDelay(position: number): boolean {
+    if (!this.#source.control?.purged_delays.due_times.has(position)) return false;
+    return !this.#group.control?.isAborted(this.#shared.at(position).id);
+  }
+
+  /** Only a replay with `only_purged` examines a duplicate. */
+  #isDuplicate(position: number): boolean {
+    return this.#shared.isDuplicate(position, this.#source.level);
+  }
+
+  #costOfExamining(position: number): number {
+    return this.#isDuplicate(position) || this.#returnsToDelay(position) ? SEARCH_COST : EXAMINE_COST;
+  }
+
+  /** Remembers which of the replayed messages have had an outcome from a worker, because the replay clears it. */
+  #noteFinished(replayed: PositionSet): void {
+    const { bulk, finished_before } = this.#group.outcomes;
+    const finished = replayed.without(this.#taken.positions);
+    for (const unhandled of [bulk.purged, bulk.expired, bulk.skipped]) finished.deleteAll(unhandled);
+    finished_before.addAll(finished);
   }
 
   /**

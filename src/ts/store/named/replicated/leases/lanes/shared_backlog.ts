@@ -139,8 +139,11 @@ export class SharedBacklog {
     }
   }
 
-  /** Removes a message that no group needs from the table. Returns the log space of its results and errors. */
-  remove(ref: MessageRef): number {
+  /**
+   * Removes a message that no group needs from the table. Returns the log space of its results and errors. `is_delayed`
+   * means that the caller has added it to the delayed messages.
+   */
+  remove(ref: MessageRef, is_delayed = false): number {
     const { position, lane } = ref;
     this.release(ref);
     this.#messages.remove(position);
@@ -149,7 +152,7 @@ export class SharedBacklog {
     if (lane !== 0) this.lanes.removed(lane, position);
     let bytes = 0;
     for (const group of this.groups) bytes += group.endings.forget(ref, is_redriven);
-    this.control?.removed(ref, is_redriven || this.first_copies.hasCopy(ref.id));
+    this.control?.removed(ref, is_delayed || is_redriven || this.first_copies.hasCopy(ref.id));
     return bytes;
   }
 

@@ -1,0 +1,58 @@
+/**
+ * A message is *resumable* in a group if it has left the group unhandled, and a replay can bring it back. In a queue with
+ * `stable_keys`, aborts and signals still reach it. A repair would otherwise run an order that was cancelled meanwhile, or
+ * leave a workflow waiting for a signal that was sent.
+ */
+import { restart } from '../../workflows/restarts.js';
+import type { CommandContext } from '../command.js';
+import type { LaneGroup } from '../lanes/lane_group.js';
+import type { LeaseGroup } from '../lease_group.js';
+import type { Partition } from '../partition.js';
+import { lastOutcomeOf } from '../status.js';
+import { isUnfinished } from '../unfinished.js';
+
+/** Whether a group has purged a message or let it expire, or every group has skipped it. */
+export function isResumable(partition: Partition, group: LaneGroup, id: number): boolean {
+  if (!partition.settings.stable_keys || group.isAbortRequested(id) || isUnfinished(partition, group, id)) return false;
+  if (group.dead.count > 0 && group.dead.firstWithId(id) !== undefined) return false;
+  const outcome = lastOutcomeOf(partition, group, id);
+  // A message that another group has taken was not meant for this one.
+  if (outcome === 'skipped') return [...partition.groups.values()].every((each) => hasSkipped(partition, each, id));
+  if (outcome !== 'purged' && outcome !== 'expired') return false;
+  // If only a replay was discarded, the message may have had its effects.
+  return !partition.copiesOf(id).some(({ position }) => group.outcomes.finished_before.has(position));
+}
+
+/** Whether a group that has finished a message still stores its signals, because a replay or a redrive may follow. */
+export function keepsSignals(partition: Partition, group: LaneGroup, id: number): boolean {
+  if (!partition.settings.stable_keys || group.isAbortRequested(id)) return false;
+  return (
+    group.dead.firstWithId(id) !== undefined || hasMoved(partition, group, id) || isResumable(partition, group, id)
+  );
+}
+
+/** Ends a journal that a signal has created for a message that `keepsSignals`. */
+export function endNewJournal(partition: Partition, group: LaneGroup, id: number): void {
+  const { workflows } = group;
+  workflows?.endUnstarted(group, id);
+  if (hasMoved(partition, group, id)) workflows?.forwarded(group, id);
+}
+
+/** Makes a resumable message unfinished again, so that an abort treats it like any other: it may have a clean-up to run. */
+export function resume(partition: Partition, group: LaneGroup, id: number, now: CommandContext): void {
+  if (partition.useControl().purged_delays.restore(group, id)) return;
+  const [first] = partition.copiesOf(id);
+  if (first === undefined) return;
+  group.enterAgain(first, now.wall_ms);
+  restart(group, id, 0, now);
+}
+
+function hasSkipped(partition: Partition, group: LeaseGroup, id: number): boolean {
+  return !isUnfinished(partition, group, id) && lastOutcomeOf(partition, group, id) === 'skipped';
+}
+
+/** Whether a message has left a group for its dead-letter queue. */
+function hasMoved(partition: Partition, group: LaneGroup, id: number): boolean {
+  if (partition.settings.dead_letter_queue === '' || group.dead.firstWithId(id) !== undefined) return false;
+  return lastOutcomeOf(partition, group, id) === 'dead_lettered';
+}
