@@ -22,6 +22,12 @@ test('a protected queue refuses its deletion, that of a group, and a purge witho
   t.deepEqual(await ready(), [3]);
 });
 
+test('the refusal of a purge suggests a filter first, and that of a deletion does not', async (t) => {
+  const { client, run } = await startProtected(t);
+  await t.throwsAsync(run(client.admin.purge('orders', 'default')), { message: /: add a filter.*"protected" off/ });
+  await t.throwsAsync(run(client.catalog.deleteQueue('orders')), { message: /: turn "protected" off first$/ });
+});
+
 test('a protected queue allows the purge of a tenant or a key', async (t) => {
   const { client, run, ready } = await startProtected(t);
   for (const filter of [{ tenant: 'acme' }, { key: 'k' }])

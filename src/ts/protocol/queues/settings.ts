@@ -156,12 +156,19 @@ export function checkStrictOrder(queue: QueueEntry): void {
 }
 
 /** Throws `queue_protected` if a queue has the setting `protected`. `action` completes "so you cannot". */
-export function checkUnprotected({ name, settings }: QueueEntry, action: string): void {
+export function checkUnprotected(
+  { name, settings }: QueueEntry,
+  action: string,
+  remedy = 'turn "protected" off first',
+): void {
   if (settings?.protected !== true) return;
-  throw new QueueError(
-    'queue_protected',
-    `queue "${name}" is protected, so you cannot ${action}: turn "protected" off first`,
-  );
+  throw new QueueError('queue_protected', `queue "${name}" is protected, so you cannot ${action}: ${remedy}`);
+}
+
+/** Like `checkUnprotected`, for a purge or an abort that has no filter. */
+export function checkMayEndAll(queue: QueueEntry, action: string): void {
+  const remedy = 'add a filter, such as a tenant or a key. If you do mean all messages, turn "protected" off first';
+  checkUnprotected(queue, `${action} without a filter`, remedy);
 }
 
 /** Converts a subset of the settings to its wire form. */

@@ -173,7 +173,8 @@ for (const action of ['purge', 'abort'] as const) {
   test(`a protected queue refuses the ${action} without a filter, also as a dry run`, async (t) => {
     const { send, act } = await start(t, { protected: true });
     await send(job('a - -'));
-    for (const dry_run of [true, false]) await assertRefused(t, act({ action, dry_run }), 'queue_protected', /filter/);
+    for (const dry_run of [true, false])
+      await assertRefused(t, act({ action, dry_run }), 'queue_protected', /: add a filter/);
     t.is(await act({ action, kind: 'a' }), 1);
   });
 

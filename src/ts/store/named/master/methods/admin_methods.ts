@@ -12,10 +12,10 @@ import { checkAwaited } from '../../../../protocol/queues/change_stamp.js';
 import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
 import { FIRST_PARTITION_NUMBER, GROUPS_MAX, PUB_PARTITIONS_MAX } from '../../../../protocol/queues/limits.js';
 import {
+  checkMayEndAll,
   checkName,
   checkOverrides,
   checkSettings,
-  checkUnprotected,
   featuresOf,
   fromPatch,
   toStoredKinds,
@@ -166,7 +166,7 @@ async function purgeGroup(
   { forget_dedup_ids, force, change }: PurgeRequest,
 ): Promise<Init<CountResponse>> {
   const { earlier, record } = admitForGroup(context, target, change, 'purge');
-  if (earlier === undefined) checkUnprotected(context.partition(target).queue, 'purge it without a filter');
+  if (earlier === undefined) checkMayEndAll(context.partition(target).queue, 'purge it');
   const command = { forget_dedup_ids, is_forced: force, change: record };
   const count = earlier === undefined ? await context.apply(target, 'purge', command) : countOf(earlier);
   const { left_out = 0, next = 0, before = 0 } = earlier ?? storedRecord(context, target, record) ?? {};

@@ -13,7 +13,7 @@ import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.
 import { BATCH_MESSAGES_MAX, checkKey, PRIORITY_MAX } from '../../../../protocol/queues/limits.js';
 import { decodeRecords } from '../../../../protocol/queues/many_headers.js';
 import { compareTenants } from '../../../../protocol/queues/methods.js';
-import { checkUnprotected } from '../../../../protocol/queues/settings.js';
+import { checkMayEndAll } from '../../../../protocol/queues/settings.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import { Heap } from '../../replicated/leases/collections/heap.js';
@@ -74,7 +74,7 @@ export async function purgeMatching(
   const { earlier, record } = admitForGroup(context, target, change, `purge matching from ${from}`);
   if (earlier !== undefined)
     return { count: notesOf(earlier).count ?? earlier.count, left_out: earlier.left_out, from: earlier.before, before };
-  if (all) checkUnprotected(partition.queue, 'purge it without a filter');
+  if (all) checkMayEndAll(partition.queue, 'purge it');
   const { nonce } = partition.queue;
   const command = { tenant_hash: tenantHash(tenant, nonce), key_hash: scopedKeyHash(key, tenant, nonce), from, before };
   const is_atomic = context.hasFeature(context.paxosGroupOf(target), 'atomic_change_records');

@@ -6,7 +6,7 @@ import type { EndMatchingRequest, Init, QueueTarget, ScanResponse } from '../../
 import { checkArgument } from '../../../../protocol/queues/errors.js';
 import { REASON_BYTES_MAX } from '../../../../protocol/queues/limits.js';
 import type { MessageState } from '../../../../protocol/queues/methods.js';
-import { checkUnprotected } from '../../../../protocol/queues/settings.js';
+import { checkMayEndAll } from '../../../../protocol/queues/settings.js';
 import type { QueueContext } from '../../context.js';
 import { type Effect, effectOn } from '../../replicated/leases/end_messages.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
@@ -38,8 +38,7 @@ export function endMatching(
   const only = abort && group_id === 0 ? undefined : context.partition(target).group(group_id);
   const search = async (partition: Partition, from: number, before: number): Promise<Selection> => {
     // A state alone can select the whole backlog, so it does not count.
-    if (kind + tenant + key + contains + waiting_step === '')
-      checkUnprotected(partition.queue, `${action} its messages without a filter`);
+    if (kind + tenant + key + contains + waiting_step === '') checkMayEndAll(partition.queue, `${action} its messages`);
     const groups = only === undefined ? [...partition.groups.values()] : [only];
     checkArgument(
       state === undefined || groups.length <= 1,
