@@ -171,10 +171,10 @@ test.serial(
     const refused = await resume('--wait', '200ms');
     t.is(refused.status, 1);
     t.regex(refused.stdout, /"shop on db1".* is still sending/);
-    t.regex(refused.stdout, /"retired on db1".* is missing/);
+    t.regex(refused.stdout, /"retired on db1".* is missing: the cluster has no recent report from it\.\n/);
     t.regex(refused.stdout, /"new on db1".* is blocked.\n {2}queue "mail": it is gone \(queue_not_found\)/);
     t.true(refused.stdout.includes(id));
-    t.regex((await resume('--dry-run')).stdout, /More workflows may be listed/);
+    t.regex((await resume('--dry-run')).stdout, /add --wait 1m\.\nMore workflows may be listed/);
     t.is((await request('POST', '/v1/backup/resume', { incarnation })).status, 409);
 
     t.is((await request('DELETE', '/v1/relays/retired')).status, 204);

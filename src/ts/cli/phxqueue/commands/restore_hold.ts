@@ -106,7 +106,7 @@ async function readLists(api: Api): Promise<Lists> {
   return { workflow_count, workflows, message_count: others.count, messages: others.workflows };
 }
 
-function printOutcome({ status, relays, ...lists }: Outcome, { dryRun }: ResumeClusterOptions): void {
+function printOutcome({ status, relays, ...lists }: Outcome, { dryRun, wait }: ResumeClusterOptions): void {
   if (status === 'not_held') {
     print('The cluster is not held, so nothing has changed. To undo --paused, pass the paused.json of the restore.');
     return;
@@ -118,6 +118,8 @@ function printOutcome({ status, relays, ...lists }: Outcome, { dryRun }: ResumeC
   printList('message', 'without steps may have begun in the lost time', message_count, messages);
   if (workflow_count + message_count > 0)
     print('\nAn abort of the lost time is repeated only if it came from an outbox.');
+  if (dryRun && wait === undefined && relays.some(({ state }) => state === 'missing'))
+    print('A running relay needs some seconds to report to the restored nodes. To wait for that, add --wait 1m.');
   if (dryRun && relays.some(({ state }) => state !== 'caught_up'))
     print('More workflows may be listed once every relay has caught up.');
   if (status === 'resumed') print('Resumed the cluster.');
@@ -137,12 +139,13 @@ function printList(noun: string, predicate: string, count: number, listed: Lists
   if (left_out > 0) print(`${left_out} more are not shown. --json lists up to ${RESTORED_WORKFLOWS_MAX}.`);
 }
 
-function printRelay({ id, name, state, last_seen_at, problems }: Relay): void {
+function printRelay({ id, name, state, problems }: Relay): void {
   const predicates: Record<Relay['state'], string> = {
     caught_up: 'has caught up',
     sending: 'is still sending',
     blocked: 'is blocked',
-    missing: `is missing: it was last seen at ${last_seen_at}`,
+    // After a restore, `last_seen_at` is from the backup, and the relay may have worked for long after it.
+    missing: 'is missing: the cluster has no recent report from it',
   };
   print(printable(`Relay "${name}" (outbox ${id}) ${predicates[state]}.`));
   for (const { queue, code, detail } of problems)
