@@ -107,6 +107,28 @@ export function relayCases(url: string): void {
     });
   }
 
+  postgresTest('the relay reports no error for the refusal that reveals a restore', async (t) => {
+    const { pool, client, queue } = await setUp(t);
+    const { codes } = startRelay(t, pool, client);
+    for (const number of [1, 2, 3]) {
+      await forgetSources(queue);
+      await sendNumbers(pool, queue.name, number, number);
+      await untilRelayed(pool);
+    }
+    t.deepEqual(await readyBodies(queue), [1, 1, 2, 1, 2, 3]);
+    t.deepEqual(codes, []);
+  });
+
+  postgresTest('the relay reports that refusal if its check does not end it', async (t) => {
+    const { pool, queue } = await setUp(t);
+    const server = await proxy(t, url, async ({ method }, forward) =>
+      method === 'POST' ? problem(409, 'source_behind') : forward(),
+    );
+    const { codes } = startRelay(t, pool, await open(t, server.url));
+    await sendNumbers(pool, queue.name, 1, 1);
+    await assertEventually(t, () => codes[0], 'source_behind');
+  });
+
   postgresTest('a relay keeps its lease if one queue fails and another is quiet', async (t) => {
     const { pool, queue } = await setUp(t);
     const server = await proxy(t, url, async ({ path }, forward) =>

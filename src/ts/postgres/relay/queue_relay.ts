@@ -97,6 +97,8 @@ export class QueueRelay {
   /** The source that may get further numbers. Without one, the next batch starts a new source. */
   #current: Pick<Source, 'id' | 'numbered_through'> | undefined;
   #has_old_rows = false;
+  /** Whether the latest batch was refused with `source_behind`. */
+  #is_behind = false;
   /** False until the schema has been migrated. */
   #records_ids = false;
   #rows_max = BATCH_MESSAGES_MAX;
@@ -121,9 +123,16 @@ export class QueueRelay {
     try {
       if (this.needs_check && !(await this.#check())) return true;
       if (this.#has_old_rows) await this.#deleteOldRows(true);
-      return (await this.#sendBatch()) || this.#has_old_rows;
+      const has_more = await this.#sendBatch();
+      this.#is_behind = false;
+      return has_more || this.#has_old_rows;
     } catch (error) {
       this.needs_check = true;
+      if (error instanceof PhxQueueError && error.code === 'source_behind' && !this.#is_behind) {
+        // This is how a restore shows. It is a problem only if the check does not repair it.
+        this.#is_behind = true;
+        return true;
+      }
       if (error instanceof PhxQueueError) this.problem = error;
       if (error instanceof PhxQueueError && QUEUE_REFUSALS.includes(error.code)) return this.#setQueueAside(error);
       if (isEncodingError(error) && (await this.#setUnreadableAside())) return true;

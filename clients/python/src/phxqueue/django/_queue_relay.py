@@ -89,6 +89,8 @@ class QueueRelay:
         # The id of the outbox, if the cluster takes aborts and signals and gives verdicts.
         self._outbox_id: str | None = None
         self._has_old_rows = False
+        # Whether the latest batch was refused with `source_behind`.
+        self._is_behind = False
         self._records_ids = False
         self._rows_max = BATCH_MESSAGES_MAX
 
@@ -108,10 +110,16 @@ class QueueRelay:
             if self._has_old_rows:
                 for source in self._delete_old_rows(has_queue=True):
                     yield from self._request("DELETE", f"sources/{source}?force=true")
-            return (yield from self._send_batch()) or self._has_old_rows
+            has_more = yield from self._send_batch()
+            self._is_behind = False
+            return has_more or self._has_old_rows
         except Exception as error:
             self.needs_check = True
             if isinstance(error, PhxQueueError):
+                if error.code == "source_behind" and not self._is_behind:
+                    # This is how a restore shows. It is a problem only if the check does not repair it.
+                    self._is_behind = True
+                    return True
                 self.problem = error
                 if error.code in QUEUE_REFUSALS:
                     return self._set_queue_aside(error)

@@ -9,7 +9,7 @@ from django.db import OperationalError, connection, transaction
 from django.db.backends.signals import connection_created
 from postgres_server import connect, drop_connections
 from relays import one, until_relayed
-from support import stored, until
+from support import reply_with, stored, until
 
 from phxqueue import PhxQueueError
 from phxqueue.django import _relay, _relay_connection, send
@@ -114,6 +114,20 @@ def test_a_cluster_that_has_lost_confirmed_rows_gets_them_again(admin, client, q
     admin.execute("update phxqueue.sources set incarnation = 'lost'")
     with running_relay(client):
         assert until(lambda: stored(client, queue)) == ["1", "2"]
+
+
+def test_the_refusal_that_reveals_a_restore_is_logged_only_if_it_lasts(admin, client, queue, intercept, caplog):
+    refusal = reply_with(409, json={"code": "source_behind", "detail": "read the source", "retryable": False})
+    # The first two rows are refused once, and the third for ever.
+    batches = intercept(f"{queue.name}/messages", lambda _, number: None if number in (2, 4) else refusal)
+    with running_relay(client):
+        for body in (1, 2):
+            send_all(queue, body)
+            until_relayed(admin)
+        assert len(batches) == 4
+        assert "cannot relay" not in caplog.text
+        send_all(queue, 3)
+        until(lambda: "read the source" in caplog.text)
 
 
 def test_a_database_that_has_gone_back_uses_no_number_twice(admin, client, queue):
