@@ -20,6 +20,8 @@ export async function chargedOrder(post: Post, fields: object = {}) {
     step,
     /** Makes a dead letter without undoing anything. */
     fail: () => post('nack', { receipts: [receipt], dead: true }),
+    /** Postpones it for an hour. A worker of an earlier version does the same for some seconds. */
+    postpone: () => post('release', { receipts: [receipt], delay_ms: 3_600_000 }),
     /** Begins a final step. */
     ship: () => step({ begin: { name: 'ship', final: true } }),
     /** Asks for the undos, as a worker does after an abort. */

@@ -5,7 +5,13 @@ import { type Command, Option } from 'commander';
 import { BATCH_MESSAGES_MAX, DEFAULT_PRIORITY } from '../../common/queue_api/api_limits.js';
 import type { MessageJson } from '../../common/queue_api/message_fields.js';
 import { STACK_HEADING, splitError } from '../../common/text/error_text.js';
-import { currentStep, describeChildren, describeStep, describeStepError } from '../../common/text/step_text.js';
+import {
+  currentStep,
+  describeChildren,
+  describeStep,
+  describeStepError,
+  versionAdvice,
+} from '../../common/text/step_text.js';
 import { describePendingUndos, stepTitle, stepUndoneBy, undoNoteOf } from '../../common/text/undo_text.js';
 import type { StatusJson } from '../../sdk/formats/wire.js';
 import { formatCount } from '../table.js';
@@ -295,10 +301,16 @@ function undoFields(status: Progress): [string, string | undefined][] {
   const { undoing, undone, undone_steps, version } = status;
   const pending = describePendingUndos(status);
   return [
-    ['version', version ? String(version) : undefined],
+    ['version', version ? [version, versionAdvice(status)].join('\n').trimEnd() : undefined],
     ['undone', undone ? printable(undone_steps?.join(', ') || formatCount(undone, 'step')) : undefined],
     [undoing ? 'undoing' : 'abort undoes', pending && printable(pending)],
   ];
+}
+
+function describeWait({ waiting_for, waiting_step, postponed }: Progress): string | undefined {
+  if (postponed) return 'delay, because a worker has postponed it';
+  if (waiting_step === undefined) return waiting_for?.replace('_', ' ');
+  return `${waiting_for}, in step ${printable(stepTitle(waiting_step))}`;
 }
 
 function describeAbortState({ abort_requested, abort_too_late, outcome }: Progress): string | undefined {
@@ -320,19 +332,14 @@ function statusFields(
   blocking: readonly [string, string][],
   dead_children: readonly [string, string][],
 ): [string, Cell][] {
-  const { waiting_for, waiting_step, children, result, result_base64, result_omitted } = status;
+  const { waiting_for, children, result, result_base64, result_omitted } = status;
   const fields: [string, string | undefined][] = [
     ['outcome', status.outcome?.replace('_', ' ')],
     ['abort', describeAbortState(status)],
     ['replaced by', status.replaced_by],
     ['started', status.started_at],
     ['finished', status.finished_at],
-    [
-      'waits for',
-      waiting_step === undefined
-        ? waiting_for?.replace('_', ' ')
-        : `${waiting_for}, in step ${printable(stepTitle(waiting_step))}`,
-    ],
+    ['waits for', describeWait(status)],
     ...blocking,
     ...workflowFields(status),
     ...undoFields(status),

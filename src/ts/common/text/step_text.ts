@@ -87,3 +87,9 @@ function describeInvocation({ outcome, reason, result, result_omitted }: Invocat
   if (outcome === 'acknowledged') return { text: 'invoked a child', value: result };
   return { text: `invoked a child, which was ${outcome.replace('_', ' ')}`, value: reason, has_failed: true };
 }
+
+/** What to do about a postponed workflow with a version. The cluster knows neither the workers' versions nor their reasons. */
+export function versionAdvice({ postponed, version }: { postponed?: boolean; version?: number }): string | undefined {
+  if (!postponed || !version) return undefined;
+  return `Older workers always postpone it. If only those run, as after a rollback, deploy one of at least version ${version}.`;
+}

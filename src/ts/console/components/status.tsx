@@ -64,6 +64,7 @@ export function wordingOf(status: MessageStatus): Wording {
   if (abort_requested && state === 'dead')
     return ['Dead', 'bad', 'The message is aborted. A redrive runs only its clean-up.'];
   if (state === 'settled' && outcome !== undefined) return OUTCOMES[outcome];
+  if (status.postponed) return ['Postponed', 'warning', 'The message waits for its next delivery.'];
   return waiting_for === undefined ? STATES[state] : WAITS[waiting_for];
 }
 

@@ -1,7 +1,7 @@
 /** What has happened to a message in one group, from its send to its present status. */
 import { type ComponentChildren, Fragment, type JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
-import { describeStep, describeStepError } from '../../common/text/step_text.js';
+import { describeStep, describeStepError, versionAdvice } from '../../common/text/step_text.js';
 import { describePendingUndos, stepTitle, stepUndoneBy, undoNoteOf } from '../../common/text/undo_text.js';
 import { formatElapsed } from '../../common/time/duration.js';
 import type { MessageStatus } from '../api_types.js';
@@ -146,6 +146,7 @@ function Present({ sent_at, status }: { sent_at: string; status: MessageStatus }
             The worker <code>{worker}</code> holds the message.
           </>
         )}
+        {status.postponed && ' A worker has postponed it.'}
         <Named before="It runs the step" name={status.running_step} />
         <Named before="Its step is" name={waiting_step} />
         <Named before="It awaits" name={status.awaited_signals?.join(', ')} />
@@ -186,11 +187,13 @@ function Undos({ status }: { status: MessageStatus }): JSX.Element | null {
   const { undoing, abort_requested, undone_steps, abort_too_late, outcome, version } = status;
   const pending = describePendingUndos(status);
   const undone = undone_steps?.join(', ') || undefined;
+  const advice = versionAdvice(status);
   const is_too_late = abort_too_late && outcome !== 'acknowledged' && outcome !== 'aborted';
   if (!(pending || undone || is_too_late || version)) return null;
   return (
     <p>
       {version ? `The workflow began under version ${version}.` : null}
+      {advice && ` ${advice}`}
       <Named before="It has undone" name={undone} />
       <Named before={undoing || abort_requested ? 'It has yet to undo' : 'An abort would undo'} name={pending} />
       {is_too_late && ' An abort is too late, for example because a final step has begun.'}

@@ -163,6 +163,7 @@ export function toGroupStatus<Result>(json: StatusJson): GroupStatus<Result> {
     ...(started_at !== undefined && { startedAt: new Date(started_at) }),
     ...(finished_at !== undefined && { finishedAt: new Date(finished_at) }),
     ...(waiting_for !== undefined && { waitingFor: waiting_for }),
+    ...(json.postponed === true && { postponed: true }),
     ...(blocked_by !== undefined && { blockedBy: blocked_by }),
     ...(blocks_key === true && { blocksKey: true }),
     ...(due_at !== undefined && { dueAt: new Date(due_at) }),

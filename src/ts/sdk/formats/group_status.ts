@@ -67,6 +67,8 @@ export interface StatusDetails {
     | 'signal'
     | 'children'
     | 'hold';
+  /** With `waitingFor: 'delay'`: set if a worker has postponed the message, and absent for a delayed send. */
+  readonly postponed?: boolean;
   /** With `waitingFor: 'dead_letter'`: the id of the dead letter that blocks the message's key. */
   readonly blockedBy?: string;
   /** Set for a dead letter that blocks the later messages of its key, because of `strictOrder`. */

@@ -80,6 +80,7 @@ export interface StatusJson
   readonly started_at?: string;
   readonly finished_at?: string;
   readonly waiting_for?: GroupStatus['waitingFor'];
+  readonly postponed?: boolean;
   readonly blocked_by?: string;
   readonly blocks_key?: boolean;
   readonly running_step?: string;

@@ -73,7 +73,7 @@ test('an unknown kind waits for a newer worker, and costs no attempt', async (t)
   const { id } = await mail.send('not JSON');
   like(t, (await reported.opened) as PhxQueueError, { code: 'unknown_kind', retryable: true });
   await old.close();
-  like(t, (await mail.get(id)).groups, [{ state: 'delayed', waitingFor: 'delay', attempts: 0 }]);
+  like(t, (await mail.get(id)).groups, [{ state: 'delayed', waitingFor: 'delay', postponed: true, attempts: 0 }]);
   jobs.workKinds([resize.handledBy(() => 0), mail.handledBy(({ attempt }) => `attempt ${attempt}`)]);
   await jobs.reschedule(id, { delayMs: 0 }).catch(() => undefined);
   t.is(await mail.result(id, NO_LIMIT), 'attempt 1');

@@ -1,6 +1,7 @@
 // What the command line says about the things that stop deliveries, and about values that it could misread.
 import { join } from 'node:path';
 import test from 'ava';
+import { chargedOrder } from '../../../gateway/undo_orders.js';
 import { scratchFolder } from '../../../support/folders.js';
 import { PHXQUEUE, Run } from '../../../support/processes.js';
 import { untilFound } from '../../../support/waiting.js';
@@ -35,6 +36,28 @@ test.serial('receive says that its group is on hold or paused', async (t) => {
   await api.call('POST', `/v1/queues/${queue}/groups/default/pause`, {});
   t.regex((await cli(`receive ${queue}`)).stderr, /^The group default is paused/);
 });
+
+test.serial(
+  'message show tells a postponement from a delayed send, and names the version that is needed',
+  async (t) => {
+    const queue = await api.newQueue({ stable_keys: true });
+    const post = async (path: string, body: object) =>
+      (await api.call('POST', `/v1/queues/${queue}/${path}`, body)).body;
+    const show = async (id: string) => (await cli(`message show ${queue} ${id}`)).stdout;
+    const order = await chargedOrder(post);
+    t.notRegex(await show(order.id), /postpone/);
+    await order.postpone();
+    t.regex(await show(order.id), /waits for +delay, because a worker has postponed it\n.*at least version 3\./s);
+
+    const { results } = await post('messages', { messages: [{ body: 'later', delay_ms: 3_600_000 }, { body: 'now' }] });
+    const { messages } = await post('receive', { stable_keys: true, wait_ms: 20_000 });
+    await post('release', { receipts: [messages[0].receipt], delay_ms: 3_600_000 });
+    t.regex(await show(results[0].id), /waits for +delay\n/);
+    const plain = await show(results[1].id);
+    t.regex(plain, /because a worker has postponed it/);
+    t.notRegex(plain, /version/);
+  },
+);
 
 test.serial('serve logs how it has understood --history-bytes', async (t) => {
   const data = join(scratchFolder(t), 'data');

@@ -63,3 +63,22 @@ browserTest('the dialogs say what they have left out, and remove it if the opera
   await force('Drop all', 'Drop', 'Dropped 1 dead letter.');
   t.deepEqual(tab.problems, []);
 });
+
+browserTest('a postponed workflow names the version that a worker needs, also while it is aborted', async (t) => {
+  const order = await (await newOrders('postponed'))();
+  await order.postpone();
+  const tab = await Tab.open(t, url(), `queues/postponed/messages/${order.id}`);
+  await tab.seesStatus('Postponed');
+  await tab.sees('deploy one of at least version 3.');
+  await api('POST', `queues/postponed/messages/${order.id}/abort`, {});
+  // The first postponement after an abort has no delay, because its worker may have missed the abort.
+  for (let run = 0; run < 2; run += 1) {
+    const { messages } = await api('POST', 'queues/postponed/receive', { stable_keys: true, wait_ms: 20_000 });
+    await api('POST', 'queues/postponed/release', { receipts: [messages[0].receipt], delay_ms: HOUR_MS });
+  }
+  const later = await Tab.open(t, url(), `queues/postponed/messages/${order.id}`);
+  await later.seesStatus('Undoing');
+  await later.sees('A worker has postponed it.');
+  await later.sees('deploy one of at least version 3.');
+  t.true((await api('GET', `queues/postponed/messages/${order.id}`)).groups[0].postponed);
+});

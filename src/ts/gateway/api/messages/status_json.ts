@@ -53,6 +53,7 @@ export const Status = Type.Object({
     started_at: instant('With `keep_results`: when the last attempt began.'),
     finished_at: instant('With `keep_results`: when the last attempt or the abort ended the message.'),
     waiting_for: Type.Enum(WAITS, { description: 'Why no worker has the message yet.' }),
+    postponed: Type.Boolean({ description: 'Set if the `delay` comes from a worker, and not from the send.' }),
     blocked_by: Type.String({ description: 'With `strict_order`: the id of the dead letter that blocks the key.' }),
     blocks_key: Type.Boolean({ description: 'Set for a dead letter that blocks the later messages of its key.' }),
     due_at: instant('The end of the delay, the backoff, the lease or the hold.'),
@@ -148,6 +149,7 @@ export function statusJson({
   if (details.started_ms > 0) json.started_at = formatInstant(details.started_ms);
   if (details.finished_ms > 0) json.finished_at = formatInstant(details.finished_ms);
   if (waiting_for !== undefined) json.waiting_for = waiting_for;
+  if (details.postponed) json.postponed = true;
   if (blocked_by !== undefined) json.blocked_by = blocked_by;
   if (details.blocks_key) json.blocks_key = true;
   if (due_ms > 0) json.due_at = formatInstant(due_ms);

@@ -45,6 +45,7 @@ export interface Report {
   readonly awaited: { readonly dead: number; readonly replaced: number } | undefined;
   readonly undos: UndoStatus | undefined;
   readonly version: number | undefined;
+  readonly postponed: true | undefined;
 }
 
 /** Makes reports, and reads their texts from the log. */
@@ -78,7 +79,8 @@ export class Reporter {
     const journal = group?.workflows?.journals.get(group, id);
     const version = journal && group?.workflows ? versionOf(group.workflows.journals, journal) : undefined;
     const steps = stepRecordsOf(group, id);
-    return { group_id: group?.entry.group_id ?? 0, status, local, children, awaited, undos, version, steps };
+    const postponed = (status.waiting_for === 'delay' && group?.unsettled.get(id)?.is_postponed) || undefined;
+    return { group_id: group?.entry.group_id ?? 0, status, local, children, awaited, undos, version, postponed, steps };
   }
 
   /** Reports on a message in every group, or in one. There is no report if the partition does not have the message. */
@@ -123,7 +125,7 @@ export class Reporter {
       location === null ? LEASE_EXPIRED : Buffer.from(contents.get(location) ?? []).toString();
     const nameAt = (location: RecordLocation | undefined): string | undefined =>
       location && decode('JournalEntry', contents.get(location) ?? new Uint8Array(0)).name;
-    return reports.map(({ group_id, status, local, children, awaited, undos, version, steps }, at) => {
+    return reports.map(({ group_id, status, local, children, awaited, undos, version, postponed, steps }, at) => {
       const { state, ref, outcome, waiting_for, due_ms, failures, errors_omitted, note, reason = null } = status;
       const errors = failures.map(({ attempt, at_ms, location }) => ({ attempt, at_ms, reason: errorAt(location) }));
       const { abort_requested, replaced_by, started_ms, finished_ms, blocked_by, blocks_key } = status;
@@ -149,6 +151,7 @@ export class Reporter {
           children,
           undos,
           version,
+          postponed,
           dead_children: awaited?.dead,
           replaced_children: awaited?.replaced,
           journal: names ? { ...journals[at], ...names } : journals[at],
