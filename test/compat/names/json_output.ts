@@ -3,6 +3,7 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { ServeCluster } from '../../../harness/serve_cluster.js';
+import { CURRENT } from '../deployment.js';
 import { ofKind } from '../serve/level_7_states.js';
 import { ADMIN_SECRET, Api } from '../serve/released_cluster.js';
 import { keyPaths } from '../shape.js';
@@ -71,6 +72,27 @@ const CALLS_OF_0_7_0 = [
   'group replay jobs mailer --since 1h --only-skipped',
 ];
 
+/** The calls that release 0.8.0 added. They run after those, and again with a new dead letter of the kind `mail`. */
+const CALLS_OF_0_8_0 = [
+  'queue update jobs --stable-keys --protected',
+  'dead-letters drop jobs --kind mail --dry-run',
+  'dead-letters redrive jobs --kind mail --dry-run',
+  'dead-letters redrive jobs --kind mail --new-keys',
+  'group purge jobs default --kind mail --dry-run',
+  'message abort jobs --all --kind mail --dry-run',
+  'receive jobs --wait 30s',
+  'group replay jobs default --since 1h --new-keys',
+  'message abort jobs --all --kind mail --yes',
+  'group replay jobs default --since 1h --only-purged',
+  'group create jobs texter --add-kind sms',
+  'backup resume --dry-run',
+  'backup list SERIES',
+  'backup verify SERIES',
+  'backup restore SERIES --data held --hold',
+];
+/** A continuous backup that every release from 0.8.0 on reads. */
+const SERIES = join(CURRENT, 'test', 'fixtures', 'series_v1', 'plain');
+
 async function writeDeadLetter(api: Api, fields = {}): Promise<string> {
   await api.call('PUT', 'queues/jobs', { keep_results: true });
   await api.call('POST', 'queues/jobs/messages', { messages: [{ body: 'declined', key: 'a', ...fields }] });
@@ -96,7 +118,7 @@ export async function jsonOutput(build: string): Promise<string[]> {
     const runAll = async (calls: readonly string[], first_id: string): Promise<void> => {
       let id = first_id;
       for (const call of calls) {
-        const args = [program, ...call.replace('ID', id).split(' '), '--json'];
+        const args = [program, ...call.split(' ').map((word) => ({ ID: id, SERIES })[word] ?? word), '--json'];
         const { stdout } = await promisify(execFile)(process.execPath, args, options);
         // With --follow, each line is a document.
         const output = JSON.parse(call.includes('--follow') ? `[${stdout.trimEnd().split('\n')}]` : stdout);
@@ -106,6 +128,7 @@ export async function jsonOutput(build: string): Promise<string[]> {
     };
     await runAll([...(level >= 6 ? CALLS_OF_0_6_0 : []), ...CALLS], await writeDeadLetter(api));
     if (level >= 7) await runAll(CALLS_OF_0_7_0, await writeDeadLetter(api, ofKind('mail')));
+    if (level >= 8) await runAll(CALLS_OF_0_8_0, await writeDeadLetter(api, ofKind('mail')));
     return names;
   } finally {
     await cluster.close();

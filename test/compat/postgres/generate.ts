@@ -14,12 +14,14 @@ import { levelOfRelease, versionOf } from '../names/releases.js';
 import { importEntry } from '../names/sdk.js';
 import { withReleasedNode } from '../serve/released_cluster.js';
 import { claimInEachWay } from './claims.js';
+import { createControlled, writeControls } from './controls.js';
 import { PREFIX, postgresFiles, saveRows } from './recorded_rows.js';
 
 const [folder] = process.argv.slice(2);
 assert.ok(folder, 'usage: generate.js RELEASE_FOLDER');
 const release = resolve(folder);
 const files = postgresFiles(versionOf(release));
+const level = levelOfRelease(versionOf(release));
 const { connect } = await importEntry<typeof Sdk>(release, 'phxqueue/client');
 const { inbox, outbox } = await importEntry<typeof Postgres>(release, 'phxqueue/postgres');
 
@@ -38,6 +40,21 @@ async function writeClaims(pool: pg.Pool, client: Sdk.Client): Promise<void> {
   assert.ok(message);
   assert.deepEqual(await claimInEachWay(inbox, pool, message), [true, true, true]);
   await message.ack();
+}
+
+/** Claims two relayed messages with their work. The second one's work commits a part of its writes, and fails. */
+async function writeClaimsWithWork(pool: pg.Pool, client: Sdk.Client): Promise<void> {
+  const transfers = await client.createQueue<string>(`${PREFIX}-transfers`);
+  for (const body of ['finished', 'half-finished']) await outbox.send(pool, transfers, body);
+  await relayAll(pool, client);
+  const [finished, half_finished] = await transfers.receive({ max: 2, waitMs: 30_000 });
+  assert.ok(finished && half_finished);
+  assert.ok(await inbox.claim(pool, finished, () => undefined));
+  const commitAndFail = async (tx: pg.PoolClient): Promise<never> => {
+    await tx.query('commit');
+    throw new Error('bank offline');
+  };
+  await assert.rejects(inbox.claim(pool, half_finished, commitAndFail));
 }
 
 /** Relays two messages, and handles them with the inbox: one with follow-ups that stay unsent, and one in a step. */
@@ -82,8 +99,11 @@ try {
   await withReleasedNode(release, async (url) => {
     const client = await connect(url);
     try {
-      if (levelOfRelease(versionOf(release)) >= 6) await writeClaims(pool, client);
+      if (level >= 6) await writeClaims(pool, client);
+      if (level >= 8) await writeClaimsWithWork(pool, client);
       await writeInbox(pool, client);
+      if (level >= 8)
+        await writeControls(outbox, pool, await createControlled(client, PREFIX), () => relayAll(pool, client));
     } finally {
       await client.close({ timeoutMs: 1 });
     }

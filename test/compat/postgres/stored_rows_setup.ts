@@ -9,8 +9,10 @@ import { newName, readyBodies, SETTINGS } from '../../sdk/client/fixture.js';
 import { like } from '../../support/like.js';
 import { sharedServer } from '../../support/node.js';
 import { assertEventually, TEST_TIMEOUT_MS } from '../../support/waiting.js';
+import { levelOfRelease } from '../names/releases.js';
 import { Api } from '../serve/released_cluster.js';
 import { claimInEachWay } from './claims.js';
+import { assertControls, createControlled } from './controls.js';
 import { loadRows, PREFIX, postgresFiles, type RecordedRows } from './recorded_rows.js';
 
 const url = await sharedServer();
@@ -50,6 +52,7 @@ export async function assertOutbox(
   const { outbox } = release;
   const [{ pool, prefix, recorded }, client] = [await load(t, version, is_migrated), await open(t, release)];
   const orders = await client.createQueue<number>(`${prefix}-orders`, SETTINGS);
+  const controlled = levelOfRelease(version) >= 8 ? await createControlled(client, prefix) : undefined;
   const status = (await outbox.status(pool)).find(({ queue }) => queue === orders.name);
   like(t, status, { waiting: 5, failed: 2 });
   const [relayed] = recorded.tables['message_ids'] ?? [];
@@ -63,6 +66,7 @@ export async function assertOutbox(
   await untilRelayed(pool);
   await assertNumbers(t, orders, 8);
   like(t, await orders.send(7, { key: '0', dedupId: '7', dedupMode: 'pending' }), { duplicate: true });
+  if (controlled !== undefined) await assertControls(t, outbox, pool, controlled);
 }
 
 /** Checks that the inbox of `release` continues from the rows that `version` wrote. */
@@ -117,4 +121,16 @@ export async function assertClaims(
   const relayed = recorded.tables['sent']?.find(({ queue }) => queue === bookings.name);
   t.deepEqual(await answersFor(JSON.parse(relayed?.['message'] ?? '').headers), [false, false, false]);
   t.deepEqual(await answersFor(), [true, true, true]);
+  if (levelOfRelease(version) < 8) return;
+
+  const transfers = await client.createQueue<string>(`${prefix}-transfers`, SETTINGS);
+  for (const row of recorded.tables['sent']?.filter(({ queue }) => queue === transfers.name) ?? []) {
+    const { body, headers } = JSON.parse(row['message'] ?? '');
+    await transfers.send(JSON.parse(body), { headers });
+  }
+  const [finished, half_finished] = await transfers.receive({ max: 2 });
+  assert.ok(finished && half_finished, 'the fixture has both relayed messages');
+  const work = (): void => t.fail('the work runs again');
+  t.false(await release.inbox.claim(pool, finished, work));
+  await t.throwsAsync(release.inbox.claim(pool, half_finished, work), { code: 'partly_committed' });
 }

@@ -15,10 +15,12 @@ import { importModule } from '../names/sdk.js';
 import { loadProto } from '../wire.js';
 import { CHANNELS_QUEUE, type ChannelCalls, channelsFile, searchChannel } from './channels.js';
 import { ofKind } from './level_7_states.js';
+import { converseAtLevel8 } from './level_8_calls.js';
 import { type ByteStream, openByteStream, QUEUE } from './recorded_frames.js';
 import {
   createLevel6Queues,
   createLevel7Queue,
+  createLevel8Queue,
   type Exchange,
   FILTERED_QUEUE,
   type Part,
@@ -26,8 +28,10 @@ import {
   PROTOCOLS,
   partsFile,
   RELAYED_QUEUE,
+  STABLE_QUEUE,
   SUSPECTS_QUEUE,
 } from './recorded_parts.js';
+import { ROUTE_KINDS } from './recorded_requests.js';
 import { withReleasedNode } from './released_cluster.js';
 
 /** A subscription that has waited this long must confirm its delivery. */
@@ -269,6 +273,12 @@ await withReleasedNode(release, async (url) => {
       await converseWithFilter(calls);
       exchanges.push(sampleWithChannels(calls));
       await recordChannels(url, calls);
+    }
+    if (levelOfRelease(version) >= 8) {
+      await createLevel8Queue(url);
+      await converseAtLevel8(
+        async (route, payload) => (await calls.call(ROUTE_KINDS[route], payload, STABLE_QUEUE))[0],
+      );
     }
   } finally {
     stream.socket.terminate();

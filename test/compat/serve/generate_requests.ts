@@ -6,10 +6,11 @@ import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { FrameKind } from '../../../src/ts/common/stream/stream_frames.js';
-import { versionOf } from '../names/releases.js';
+import { levelOfRelease, versionOf } from '../names/releases.js';
 import { importModule } from '../names/sdk.js';
 import { ofKind } from './level_7_states.js';
-import { decodeReply } from './recorded_parts.js';
+import { converseAtLevel8 } from './level_8_calls.js';
+import { createLevel8Queue, decodeReply, STABLE_QUEUE } from './recorded_parts.js';
 import { createQueue, post, QUEUE, type RecordedRequest, ROUTE_KINDS, requestsFile } from './recorded_requests.js';
 import { withReleasedNode } from './released_cluster.js';
 
@@ -66,6 +67,10 @@ async function converse(url: string): Promise<void> {
 
   await call('messages', { messages: [{ body: 'lost' }] }, 404, { queue: 'missing' });
   await call('receive', { max: 0 }, 400);
+
+  if (levelOfRelease(versionOf(release)) < 8) return;
+  await createLevel8Queue(url);
+  await converseAtLevel8((route, payload) => call(route, payload, 200, { queue: STABLE_QUEUE }));
 }
 
 await withReleasedNode(release, async (url) => {

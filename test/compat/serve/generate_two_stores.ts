@@ -4,16 +4,16 @@
  */
 import assert from 'node:assert/strict';
 import { mkdir, rm, writeFile } from 'node:fs/promises';
-import { basename, resolve } from 'node:path';
+import { resolve } from 'node:path';
 import type * as Sdk from '../../../src/ts/client.js';
 import { until } from '../../support/waiting.js';
-import { pack } from '../archive.js';
 import { fixtureFolder, levelOfRelease, versionOf } from '../names/releases.js';
 import { importEntry } from '../names/sdk.js';
 import { ids, writeLevel4 } from './level_4_states.js';
 import { writeLevel5 } from './level_5_states.js';
 import { tickets, writeLevel6 } from './level_6_states.js';
 import { HISTORY_BYTES, writeLevel7 } from './level_7_states.js';
+import { keys, writeLevel8 } from './level_8_states.js';
 import { type Api, type Contents, filesOf, OPENED_AT_MS, WRITTEN_AT_MS } from './released_cluster.js';
 import { PUSH_PORT, pushKeysOf, STORES, TwoStores } from './two_stores.js';
 import { lease, receipts, SETTINGS, send, sends, writeAll, YEAR_MS } from './write_states.js';
@@ -92,6 +92,7 @@ async function writePlace({ fixture }: TwoStores, place: string): Promise<void> 
   if (level >= 5) await writeLevel5(fixture, sdk, place);
   if (level >= 6) await writeLevel6(fixture, sdk, place);
   if (level >= 7) await writeLevel7(fixture, sdk, place);
+  if (level >= 8) await writeLevel8(fixture, sdk, place);
   for (const store of STORES) {
     const prefix = `${place}-${store}`;
     await writeJobs(api, `${prefix}-jobs`, store);
@@ -106,9 +107,6 @@ async function writeFolders(program: string): Promise<unknown> {
   const { api, cluster } = stores.fixture;
   try {
     await stores.found(level >= 7 ? [`--history-bytes=${HISTORY_BYTES}`] : []);
-    const areActive = async (): Promise<boolean> =>
-      (await api.call<{ stores: { state: string }[] }>('GET', 'cluster/stores')).stores[1]?.state === 'active';
-    await until('store 2 is active', areActive);
     await api.call('PATCH', 'cluster/stores/2', { weight: 120 });
     await writePlace(stores, 'checkpoint');
     for (const node of cluster.nodes) node.signal('SIGUSR2');
@@ -118,9 +116,7 @@ async function writeFolders(program: string): Promise<unknown> {
     await rm(files.backup, { force: true });
     await stores.fixture.run('backup', 'create', files.backup);
     const everything = await stores.everything(known_ids);
-    await Promise.all(cluster.nodes.map((node) => node.stop()));
-    const folders = cluster.nodes.map(({ data }) => basename(data));
-    await pack(cluster.folder, folders, files.folders);
+    await stores.archive(files.folders);
     return everything;
   } finally {
     await stores.close();
@@ -135,7 +131,9 @@ async function readRestored(program: string): Promise<unknown> {
     const haveEnded = async (): Promise<boolean> =>
       !/"in_flight":[1-9]/.test(JSON.stringify(await stores.everything(known_ids)));
     await until('the leases have ended', haveEnded);
-    return await stores.everything(known_ids);
+    // Each restore gets another incarnation.
+    const text = JSON.stringify(await stores.everything(known_ids));
+    return JSON.parse(text, (name, value) => (name === 'incarnation' ? undefined : value));
   } finally {
     await stores.close();
   }
@@ -150,5 +148,6 @@ const contents: Contents = {
   receipts,
   ...(known_ids && { ids }),
   ...(level >= 6 && { tickets }),
+  ...(level >= 8 && { keys }),
 };
 await writeFile(files.contents, `${JSON.stringify(contents)}\n`);

@@ -4,9 +4,9 @@ import test from 'ava';
 import { FrameKind } from '../../../src/ts/common/stream/stream_frames.js';
 import { PAYLOADS } from '../../../src/ts/common/stream/stream_payloads.js';
 import { startCluster } from '../../support/processes.js';
-import { since } from '../names/releases.js';
+import { levelOfRelease, since } from '../names/releases.js';
 import { withoutAdditions } from '../shape.js';
-import { decodeCall, decodeReply, encodeCall } from './recorded_parts.js';
+import { createLevel8Queue, decodeCall, decodeReply, encodeCall } from './recorded_parts.js';
 import {
   type ByteReply,
   createQueue,
@@ -34,6 +34,7 @@ for (const version of since('0.7.0')) {
   test(`a new node answers the protobuf requests of release ${version} as that release did`, async (t) => {
     const { url } = await startCluster(t);
     await createQueue(url);
+    if (levelOfRelease(version) >= 8) await createLevel8Queue(url);
     // Requests need this node's receipts. A request without any is sent as recorded.
     const receipts = new Map<unknown, string | undefined>();
     for (const { reply, ...request } of requests) {

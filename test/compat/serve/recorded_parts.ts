@@ -46,6 +46,14 @@ export async function createLevel7Queue(url: string): Promise<void> {
   await api.call('PATCH', `${path}/groups/default`, { kinds: ['mail'] });
 }
 
+/** The fifth queue, from release 0.8.0 on. */
+export const STABLE_QUEUE = 'stable';
+
+/** Creates `STABLE_QUEUE` on a node without API keys. */
+export async function createLevel8Queue(url: string): Promise<void> {
+  await new Api([url]).call('PUT', `queues/${STABLE_QUEUE}`, { partitions: 1, lease_ms: 3_600_000, stable_keys: true });
+}
+
 /** One WebSocket message of the client, and those that the server sent before the next one, in hexadecimal. */
 export interface Exchange {
   readonly call: string;
@@ -76,6 +84,7 @@ export interface Delivered {
   readonly receipt?: string;
   readonly lease?: number;
   readonly stable_id?: string;
+  readonly work_id?: string;
 }
 
 /** The message types of the payloads of a call, of its reply and of a reply with a handle, by the call's kind. */

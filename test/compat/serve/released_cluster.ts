@@ -6,6 +6,7 @@ import { promisify } from 'node:util';
 import { ServeCluster, type ServeProcess } from '../../../harness/serve_cluster.js';
 import { withPreloads } from '../../../harness/server_process.js';
 import { type RequestOptions, Transport } from '../../../src/ts/sdk/transport/transport.js';
+import { Run } from '../../support/processes.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { fixtureFolder } from '../names/releases.js';
 import type { Surroundings } from './preload.js';
@@ -46,8 +47,11 @@ const MOMENTARY = new Set([
   'held_until',
 ]);
 
+/** The fields of a delivery from which a worker takes its keys. */
+export type Keys = { readonly [Field in 'idempotency_key' | 'work_id' | 'inbox_id']?: string | undefined };
+
 /** A message as the HTTP API shows it. Only a received message has a receipt. */
-export interface Message {
+export interface Message extends Keys {
   readonly id: string;
   readonly body?: string;
   readonly receipt: string;
@@ -75,6 +79,8 @@ export interface Contents {
   readonly ids?: Record<string, string>;
   /** From release 0.6.0 on: the tickets of the signals whose senders wait, by queue and name. */
   readonly tickets?: Record<string, string>;
+  /** From release 0.8.0 on: the keys of messages and steps, by queue and name. */
+  readonly keys?: Record<string, Keys>;
 }
 
 /** The secret of the fixtures' API key with this name. */
@@ -210,12 +216,20 @@ export class FixtureCluster {
 
   /** Runs a command of the nodes' program with the admin key, and returns its output. Rejects if it fails. */
   async run(...args: string[]): Promise<string> {
-    const env = { ...process.env, ...this.#env, PHXQUEUE_URL: this.cluster.url, PHXQUEUE_API_KEY: ADMIN_SECRET };
-    return (await promisify(execFile)(this.cluster.node(0).program, args, { env })).stdout;
+    return (await promisify(execFile)(this.cluster.node(0).program, args, { env: this.#commandEnv() })).stdout;
+  }
+
+  /** Like `run`, for a command that runs until it is stopped. */
+  launch(...args: string[]): Run {
+    return new Run(this.cluster.node(0).program, args, { env: this.#commandEnv() });
   }
 
   /** Restores the backup of release 0.2.0 into the first node's folder. */
   async restore(): Promise<void> {
     await this.run('backup', 'restore', FILES.backup, '--data', this.cluster.node(0).data);
+  }
+
+  #commandEnv(): NodeJS.ProcessEnv {
+    return { ...process.env, ...this.#env, PHXQUEUE_URL: this.cluster.url, PHXQUEUE_API_KEY: ADMIN_SECRET };
   }
 }

@@ -3,12 +3,16 @@ import { type Delivered, decodeRecord, type Part } from './recorded_parts.js';
 
 /** The keys of a reply whose values differ between runs, or are worded for people. */
 export const VARYING: ReadonlySet<string> = new Set(['id', 'receipt', 'sent_at', 'title', 'detail', 'at', 'deadline']);
-/** The same for the keys that release 0.5.0 added. */
-const VARYING_IN_PARTS = new Set([...VARYING, 'nonce', 'cluster_id', 'queue_uid', 'sent_at_ms', 'stable_id']);
+/** The same for the keys that later releases added. */
+// biome-ignore format: the names share lines.
+const VARYING_IN_PARTS = new Set([
+  ...VARYING, 'nonce', 'cluster_id', 'queue_uid', 'sent_at_ms', 'stable_id', 'idempotency_key', 'work_id',
+]);
 
 /** The inbox stores an `inbox_id`, so only the ids in it may differ. */
-function stableInboxId({ id, stable_id }: Delivered, inbox_id: string): string[] {
-  return inbox_id.split(' ').map((part) => (part === id ? 'id' : part === stable_id ? 'stable_id' : part));
+function stableInboxId(message: Delivered, inbox_id: string): string[] {
+  const fields = ['id', 'stable_id', 'work_id'] as const;
+  return inbox_id.split(' ').map((part) => fields.find((field) => message[field] === part) ?? part);
 }
 
 /** The fields of some replies that are the same in each run, in the order of their calls. */

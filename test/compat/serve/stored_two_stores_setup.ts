@@ -12,6 +12,7 @@ import { assertLevel4 } from './check_level_4.js';
 import { assertLevel5 } from './check_level_5.js';
 import { assertLevel6 } from './check_level_6.js';
 import { assertLevel7 } from './check_level_7.js';
+import { assertLevel8 } from './check_level_8.js';
 import { assertDelivers, assertLevel, assertRemembers, consume } from './check_states.js';
 import { type Api, type Contents, filesOf, type Message, OPENED_AT_MS, PLACES } from './released_cluster.js';
 import { PREFIXES, pushKeysOf, TwoStores } from './two_stores.js';
@@ -120,6 +121,7 @@ export async function assertEffects(
   if (level >= 5) await assertLevel5(t, stores.fixture, contents, is_restored);
   if (level >= 6) await assertLevel6(t, stores.fixture, contents);
   if (level >= 7) await assertLevel7(t, stores.fixture, contents);
+  if (level >= 8) await assertLevel8(t, stores.fixture, contents, is_restored);
 }
 
 /** The stored files of a release, and a function that starts two stores on its folders. */

@@ -13,6 +13,7 @@ import { FRAMES_FILE, openByteStream, type RecordedFrame } from './recorded_fram
 import {
   createLevel6Queues,
   createLevel7Queue,
+  createLevel8Queue,
   type Exchange,
   encodeCalls,
   type Part,
@@ -84,6 +85,7 @@ async function assertSameReplies(t: ExecutionContext, exchanges: readonly Exchan
   t.teardown(() => socket.terminate());
   if (level >= 6) await createLevel6Queues(url);
   if (level >= 7) await createLevel7Queue(url);
+  if (level >= 8) await createLevel8Queue(url);
   const reader = new PartReader();
   // Calls need this node's receipts and confirmation ids. A call without any is sent as recorded.
   const receipts = new Map<unknown, string | undefined>();

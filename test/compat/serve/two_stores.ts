@@ -3,7 +3,10 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer, type IncomingHttpHeaders } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { basename } from 'node:path';
 import { text } from 'node:stream/consumers';
+import { until } from '../../support/waiting.js';
+import { pack } from '../archive.js';
 import { readLevel4 } from './level_4_states.js';
 import { ADMIN_SECRET, type Contents, FixtureCluster, PEERS, PLACES } from './released_cluster.js';
 
@@ -61,6 +64,10 @@ export class TwoStores {
     await this.#startNode(0, flags);
     await this.fixture.run('cluster', 'stores', 'add', PEERS[1]);
     await this.#startNode(1, flags);
+    const { api } = this.fixture;
+    const areActive = async (): Promise<boolean> =>
+      (await api.call<{ stores: { state: string }[] }>('GET', 'cluster/stores')).stores[1]?.state === 'active';
+    await until('store 2 is active', areActive);
   }
 
   /** Starts both nodes on the data in their folders, and waits until they are ready. */
@@ -68,12 +75,20 @@ export class TwoStores {
     await Promise.all([this.#startNode(0), this.#startNode(1)]);
   }
 
-  /** Restores each store of a backup into the folder of its node. */
-  async restore(backup: string): Promise<void> {
+  /** Stops both nodes, and writes their folders to an archive. */
+  async archive(file: string): Promise<void> {
+    const { folder, nodes } = this.fixture.cluster;
+    await Promise.all(nodes.map((node) => node.stop()));
+    const names = nodes.map(({ data }) => basename(data));
+    await pack(folder, names, file);
+  }
+
+  /** Restores each store of a backup into the folder of its node. Both get `shared_flags`. */
+  async restore(backup: string, ...shared_flags: string[]): Promise<void> {
     const restore = (index: 0 | 1, ...flags: string[]): Promise<string> => {
       const { data } = this.fixture.cluster.node(index);
       const place = [`--data=${data}`, `--store=${STORES[index]}`, `--self=${PEERS[index]}`];
-      return this.fixture.run('backup', 'restore', backup, ...place, ...flags);
+      return this.fixture.run('backup', 'restore', backup, ...place, ...shared_flags, ...flags);
     };
     const output = await restore(0);
     const id = /--cluster-id (\w+)/.exec(output)?.[1];

@@ -19,12 +19,15 @@ import { level5Values } from './level_5_commands.js';
 import { level6Logs } from './level_6_commands.js';
 import { level7Logs } from './level_7_commands.js';
 import { level7StoreLogs } from './level_7_stores.js';
+import { level8Logs } from './level_8_commands.js';
+import { level8StoreLogs } from './level_8_stores.js';
 import {
   applyValue,
   digestOf,
   digestOfResults,
   logsFile,
   operationsIn,
+  prepareMachine,
   type RecordedLog,
   valuesOf,
 } from './recorded_logs.js';
@@ -90,14 +93,15 @@ function snapshotDigests(values: readonly string[]): string[] {
   });
 }
 
-function withDigests({ name, values }: Pick<RecordedLog, 'name' | 'values'>): RecordedLog {
+function withDigests(log: Pick<RecordedLog, 'name' | 'values' | 'start'>): RecordedLog {
   const replica = new StoreStateMachine(1);
+  const first = prepareMachine(replica, log.start);
   const [digests, results]: [string[], string[]] = [[], []];
-  for (const [index, hex] of values.entries()) {
-    results.push(digestOfResults(hex, applyValue(replica, index + 1, hex)));
+  for (const [index, hex] of log.values.entries()) {
+    results.push(digestOfResults(hex, applyValue(replica, first + index, hex)));
     digests.push(digestOf(replica));
   }
-  return { name, values, digests, results };
+  return { ...log, digests, results };
 }
 
 function save(kind: 'command' | 'batch', recorded: readonly RecordedLog[]): Promise<void> {
@@ -115,6 +119,8 @@ if (levelOfRelease(version) >= 5) {
     const workflows = await load<typeof Workflows>('test/store/named/workflows/fixture.js');
     logs.push(...[...level7Logs(fixture), ...(await level7StoreLogs(workflows))].map(withDigests));
   }
+  if (levelOfRelease(version) >= 8)
+    logs.push(...[...level8Logs(fixture), ...(await level8StoreLogs(load))].map(withDigests));
 }
 const runs: Run[] = [];
 for (let seed = 1; seed <= Number(seeds); seed += 1) {

@@ -16,9 +16,18 @@ export function logsFile(version: string, kind: 'command' | 'batch'): string {
   return join(fixtureFolder(version), `${kind}_logs.json.gz`);
 }
 
-/** The log of one Paxos group, from its first instance on. */
+/** The state of a Paxos group after an instance. The bytes are in hexadecimal. */
+export interface LogStart {
+  readonly instance: number;
+  readonly snapshot: string;
+  readonly retention: string;
+}
+
+/** The log of one Paxos group, from its first instance on or from its `start`. */
 export interface RecordedLog {
   readonly name: string;
+  /** The state that a restore has produced. No command can produce it. */
+  readonly start?: LogStart;
   /** The value of each instance, in hexadecimal. */
   readonly values: readonly string[];
   /** The digest of the release's snapshot after each instance. */
@@ -34,6 +43,20 @@ function shortDigest(data: Buffer | string): string {
 /** A short digest of a state machine's snapshot. */
 export function digestOf(machine: StoreStateMachine): string {
   return shortDigest(Buffer.concat(machine.snapshot(0)));
+}
+
+/** The present state of a machine, which has applied this instance. */
+export function startOf(machine: StoreStateMachine, instance: number): LogStart {
+  const hexOf = (parts: readonly Uint8Array[]): string => Buffer.concat(parts).toString('hex');
+  return { instance, snapshot: hexOf(machine.snapshot(0)), retention: hexOf(machine.retention(0)) };
+}
+
+/** Prepares a new machine for the values of a log, and returns the instance of the first one. */
+export function prepareMachine(machine: StoreStateMachine, start: LogStart | undefined): number {
+  if (start === undefined) return 1;
+  machine.restore(0, Buffer.from(start.snapshot, 'hex'), Buffer.from(start.retention, 'hex'));
+  machine.restored(0);
+  return start.instance + 1;
 }
 
 /** A short digest of what the sends, leases and settlements of a value answer. It ignores the order of properties. */

@@ -7,7 +7,15 @@ import { gunzipSync } from 'node:zlib';
 import test from 'ava';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import { IS_SOAK } from '../../support/tiers.js';
-import { applyValue, digestOf, digestOfResults, logsFile, operationsIn, type RecordedLog } from './recorded_logs.js';
+import {
+  applyValue,
+  digestOf,
+  digestOfResults,
+  logsFile,
+  operationsIn,
+  prepareMachine,
+  type RecordedLog,
+} from './recorded_logs.js';
 
 /** Only the soak finds the exact instance of a difference. */
 const INSTANCES_PER_SNAPSHOT = IS_SOAK ? 1 : 8;
@@ -18,19 +26,20 @@ function readLogs(file: string): RecordedLog[] {
 
 /** Replays a log, and describes the first snapshot or result that differs from the release's. */
 function firstDifference(
-  { name, values, digests, results }: RecordedLog,
+  { name, start, values, digests, results }: RecordedLog,
   restores: boolean,
   period = INSTANCES_PER_SNAPSHOT,
 ): string[] {
   let machine = new StoreStateMachine(1);
+  const first = prepareMachine(machine, start);
   for (const [index, hex] of values.entries()) {
-    const instance = index + 1;
+    const instance = first + index;
     const describe = (what: string): string[] => [
       `${name}, ${what} of instance ${instance}: ${JSON.stringify(operationsIn(hex))}`,
     ];
     const applied = applyValue(machine, instance, hex);
     if (results !== undefined && digestOfResults(hex, applied) !== results[index]) return describe('results');
-    if (instance % period !== 0 && instance < values.length) continue;
+    if (instance % period !== 0 && index + 1 < values.length) continue;
     if (digestOf(machine) !== digests[index]) return describe('snapshot');
     if (!restores) continue;
     const [snapshot, retention] = [Buffer.concat(machine.snapshot(0)), Buffer.concat(machine.retention(0))];
