@@ -479,6 +479,12 @@ def test_an_old_server_refuses_new_keys(queue, refusals):
         queue.redrive_dead_letters(all=True, new_keys=True)
 
 
+def test_an_old_server_refuses_only_purged(queue, refusals):
+    refusals["replay"] = ("invalid_argument", "only_purged is not a known field")
+    with pytest.raises(PhxQueueError, match=r"upgrade_required.*only_purged needs feature level 8"):
+        queue.group().replay(datetime.now(timezone.utc), only_purged=True)
+
+
 def test_until_idle_names_a_queue_without_a_worker_and_skip_waits_counts_in_asyncio(flow):
     async def use(queue):
         await queue.send(1, delay_ms=DAY_MS)

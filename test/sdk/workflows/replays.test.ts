@@ -96,6 +96,26 @@ test('new keys reach the key of a message, its inbox id, its children and its fo
   t.deepEqual(distinct, [4, 4, 8, 8]);
 });
 
+test('a replay with onlyPurged continues a purged workflow, and repeats no finished one', async (t) => {
+  const { orders } = await startShop(t);
+  const runs: string[] = [];
+  orders.work(async ({ body, step }) => {
+    await step.run('charge', () => void runs.push(`charge ${body}`));
+    await step.waitFor('packed');
+    await step.run('ship', () => void runs.push(`ship ${body}`));
+  });
+  const finished = await orders.send('a');
+  await orders.signal(finished.id, 'packed', true);
+  await orders.result(finished.id);
+  const { id } = await orders.send('b');
+  await assertEventually(t, async () => (await orders.get(id)).groups[0]?.waitingStep, 'packed');
+  t.is(await orders.group().purge(), 1);
+  await orders.signal(id, 'packed', true);
+  t.is(await orders.group().replay(0, { onlyPurged: true }), 1);
+  await orders.result(id);
+  t.deepEqual(runs, ['charge a', 'ship a', 'charge b', 'ship b']);
+});
+
 test('a queue without stable keys refuses new keys', async (t) => {
   const { orders } = await startShop(t, false);
   const refusal = { code: 'invalid_argument', message: /stable_keys/ };
@@ -113,4 +133,18 @@ test('an older node gets the option only if it is set, and its refusal asks for 
     t.is(await call(false), 0);
     await t.throwsAsync(call(true), { code: 'upgrade_required', message: /newKeys .* level 8/ });
   }
+});
+
+test('an older node gets onlyPurged only if it is set, and its refusal asks for an upgrade', async (t) => {
+  const refusal = problem(400, 'invalid_argument', {
+    field: 'only_purged',
+    detail: 'only_purged is not a known field',
+  });
+  const server = await proxy(t, url, ({ body }, forward) => (body?.only_purged === undefined ? forward() : refusal));
+  const group = (await (await open(t, server.url)).createQueue(newName())).group();
+  t.is(await group.replay(0, { onlyPurged: false }), 0);
+  await t.throwsAsync(group.replay(0, { onlyPurged: true }), {
+    code: 'upgrade_required',
+    message: /onlyPurged .* level 8/,
+  });
 });

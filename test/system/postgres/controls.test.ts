@@ -74,6 +74,23 @@ serialPostgresTest('a control finds a duplicate by its outbox id, and a message 
   await assertNothingFailed(t, site);
 });
 
+serialPostgresTest('an abort and a signal reach purged messages, and hold after the purge is reversed', async (t) => {
+  const site = await startSite(t);
+  const group = site.orders().group();
+  await site.startRelay();
+  await site.relayOrder('cancelled');
+  const paid = await site.relayOrder('paid');
+  t.is(await group.purge(), 2);
+  await outbox.abort(site.pool, 'orders', { dedupId: 'cancelled' });
+  await outbox.signal(site.pool, 'orders', paid, 'paid', { cents: 5 });
+  await untilRelayed(site.pool);
+  t.is(await group.replay(new Date(0), { onlyPurged: true }), 1);
+  t.is(await site.endOf('cancelled'), 'aborted');
+  const [message] = await site.orders().receive();
+  t.deepEqual([message?.body, await message?.step.waitFor('paid')], ['paid', { cents: 5 }]);
+  await assertNothingFailed(t, site);
+});
+
 serialPostgresTest('a control that has no effect is set aside, blocks no other row, and can be retried', async (t) => {
   const site = await startSite(t);
   const { pool } = site;

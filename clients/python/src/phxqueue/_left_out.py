@@ -54,6 +54,6 @@ def _newest_feature(action: str, body: Json) -> tuple[int, str | None]:
     if action == "abort":
         return 8, "abort_all"
     filters = ("kind", "contains", *(("state", "waiting_step") if action == "purge" else ("tenant", "key")))
-    if name := next((name for name in ("force", "new_keys", "dry_run", *filters) if name in body), None):
+    if name := next((name for name in ("force", "new_keys", "only_purged", "dry_run", *filters) if name in body), None):
         return 8, name
     return 5, "from_step" if "from_step" in body else None

@@ -216,13 +216,15 @@ test('every client refuses an unknown option of a replay, a redrive, a drop and 
   t.deepEqual(await all(lenient.deadLetters()), []);
 });
 
-test('a strict client creates a queue without stableKeys at feature level 7', async (t) => {
+test('a strict client creates a queue without stableKeys at feature level 7, which refuses onlyPurged', async (t) => {
   const cluster = await StoreCluster.prepare(t, { replicas: 1, groups: 1, topic: LENIENT_PROPOSE_LIMITS });
   const store = await cluster.startOne(0, { initial_level_max: 7 });
   await until('the store is ready', () => store.ready().ok);
   const client = await open(t, (await addGateway(t, cluster)).url, { strict: true });
   t.false((await (await client.createQueue('implied')).info()).stableKeys);
   await t.throwsAsync(client.createQueue('given', { stableKeys: true }), { code: 'upgrade_required' });
+  const replay = client.queue('implied').group().replay(new Date(0), { onlyPurged: true });
+  await t.throwsAsync(replay, { code: 'upgrade_required', message: /level 8/ });
 });
 
 test('a lenient client warns of a setting that keep leaves different, and of a rounded integer', async (t) => {

@@ -1,4 +1,4 @@
-// Runs replays and redrives with --new-keys against a real store and gateway.
+// Runs replays and redrives with --new-keys or --only-purged against a real store and gateway.
 import test from 'ava';
 import { open } from '../../../sdk/client/fixture.js';
 import { api, cli } from './commands_setup.js';
@@ -21,4 +21,18 @@ test.serial('a replay and a redrive change the key of a message only with --new-
   t.is(await fail(), 2);
   await cli(`dead-letters redrive ${queue.name} --all --new-keys`);
   t.is(await fail(), 3);
+});
+
+test.serial('a replay with --only-purged brings back no finished message, and warns of no repetition', async (t) => {
+  const queue = (await open(t, api.url)).queue(await api.newQueue({ stable_keys: true }));
+  await queue.send('finished');
+  const [finished] = await queue.receive({ waitMs: 20_000 });
+  await finished?.ack();
+  await queue.send('purged');
+  await queue.group().purge();
+  const { stdout, stderr } = await cli(`group replay ${queue.name} default --since 1h --only-purged`);
+  t.regex(stdout, /Replaying 1 message /);
+  t.notRegex(stderr, /keeps its signals/);
+  const [replayed] = await queue.receive({ waitMs: 20_000 });
+  t.is(replayed?.body, 'purged');
 });

@@ -107,6 +107,15 @@ browserTest('a queue is paused, purged, replayed, changed and deleted, and destr
   await tab.confirms('Replayed 3 messages.');
   like(t, await group(), { ready: 3 });
 
+  const { messages } = await api('POST', 'queues/emails/receive', { wait_ms: 20_000 });
+  await api('POST', 'queues/emails/ack', { receipts: [messages[0].receipt] });
+  await api('POST', 'queues/emails/groups/default/purge', {});
+  await tab.press('Replay');
+  await tab.page.getByLabel('Bring back just the purged messages').check();
+  await tab.submit('Replay', { 'to confirm': 'emails' });
+  await tab.confirms('Replayed 2 messages.');
+  like(t, await group(), { ready: 2 });
+
   await tab.follow('Settings');
   await tab.press('Edit');
   await tab.submit('Save', { 'First backoff': '1.5s', Retention: '7d' });
