@@ -11,6 +11,7 @@ import type { Shop } from './shop.js';
 
 /** A time for an approval that outlasts every drill. */
 export const LONG_WAIT_MS = 3_600_000;
+const WITHOUT_GO: readonly Language[] = ['node', 'python'];
 
 /** The details of an order. The defaults are a random product in its usual queue, and no approval. */
 export interface OrderOptions {
@@ -18,6 +19,8 @@ export interface OrderOptions {
   readonly queue?: string;
   /** Makes the order a parcel that expires unless it is approved within this time. */
   readonly approval_ms?: number;
+  /** The delay of the order's message. */
+  readonly delay_ms?: number;
   /** A provider that misbehaves for this order. */
   readonly trouble?: readonly [Provider, Trouble];
 }
@@ -56,7 +59,7 @@ export class Customer {
   }
 
   /** Commits an order, which the shop thereby confirms. */
-  async place({ approval_ms, trouble, ...options }: OrderOptions = {}): Promise<void> {
+  async place({ approval_ms, delay_ms, trouble, ...options }: OrderOptions = {}): Promise<void> {
     const id = this.next_order_id;
     const products: Product[] = approval_ms === undefined ? ['parcel', 'credit'] : ['parcel'];
     const { product = this.random.pick(products), queue = `${product}s` } = options;
@@ -64,7 +67,7 @@ export class Customer {
     const has_bad_tax_id = this.random.chance(0.3);
     if (has_bad_tax_id) this.shop.providers.disturb('invoice', id, 'refuses');
     if (trouble !== undefined) this.shop.providers.disturb(trouble[0], id, trouble[1]);
-    const outbox_id = await this.#send(queue, body);
+    const outbox_id = await this.#send(queue, body, delay_ms);
     this.orders.push({ id, product, told: 'confirmed', has_bad_tax_id, queue, body, outbox_id });
   }
 
@@ -87,7 +90,7 @@ export class Customer {
 
   /** Commits the signal that approves the order. */
   async approve(told: Told): Promise<void> {
-    await this.#control('approve', ['node', 'python']);
+    await this.#control('approve', WITHOUT_GO);
     this.order.told = told;
   }
 
@@ -121,6 +124,15 @@ export class Customer {
     return this.status();
   }
 
+  /** Waits until the order is acknowledged. */
+  async untilAcknowledged(): Promise<void> {
+    await this.untilRelayed();
+    await until(
+      `${this.order.id} has finished`,
+      async () => (await this.status()).groups[0]?.outcome === 'acknowledged',
+    );
+  }
+
   /** Reads the status of an order that the relay has sent. */
   status(): Promise<MessageStatus> {
     return this.shop.client.queue(this.order.queue).get({ dedupId: this.name, key: this.name });
@@ -131,9 +143,9 @@ export class Customer {
     this.shop.providers.repair(provider, this.order.id);
   }
 
-  async #send(queue: string, order: Order): Promise<string> {
-    const service = this.shop.site.services[this.random.pick(LANGUAGES)];
-    const { outbox_id } = await service.ask({ do: 'send', queue, dedup_id: this.name, order });
+  async #send(queue: string, order: Order, delay_ms?: number): Promise<string> {
+    const service = this.shop.site.services[this.random.pick(delay_ms === undefined ? LANGUAGES : WITHOUT_GO)];
+    const { outbox_id } = await service.ask({ do: 'send', queue, dedup_id: this.name, order, delay_ms });
     assert(outbox_id !== undefined, 'a send has an outbox id');
     return outbox_id;
   }

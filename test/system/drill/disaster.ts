@@ -2,6 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Action, Operator } from './operator.js';
 import type { Turn } from './phases.js';
+import { reversePurges } from './purges.js';
 import type { Order } from './services/commands.js';
 
 /** What happens at each turn of a drill's course. */
@@ -27,6 +28,7 @@ async function restore(operator: Operator): Promise<void> {
 async function resume({ shop, random }: Operator): Promise<void> {
   const { undone_in_lost_time, listed } = shop.aftermath;
   for (const subject of await shop.undoneSince(shop.lost_since_ms)) undone_in_lost_time.add(subject);
+  if (shop.repairs_purges) await reversePurges(shop);
   const relay = delay(random.integer(0, 1_000)).then(() => shop.startRelay());
   const [stdout] = await Promise.all([shop.cluster.resume(), relay]);
   const { workflows, messages }: Record<'workflows' | 'messages', { queue: string; id: string }[]> = JSON.parse(stdout);

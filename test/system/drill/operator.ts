@@ -3,6 +3,7 @@ import type { Random } from '../../support/random.js';
 import type { Customer } from './customer.js';
 import { deployAndRollBack } from './deployments.js';
 import { type Phase, RUNNING } from './phases.js';
+import { purgeAndRepair } from './purges.js';
 import { REPAIRABLE_QUEUES } from './queues.js';
 import { redrive, stopByFilter, tryToDestroy, tryToRemoveChargedOrders } from './repairs.js';
 import { LANGUAGES, type Language } from './services/service.js';
@@ -46,6 +47,7 @@ export const ACTIONS: Readonly<Record<string, Action>> = {
     chance: 0.15,
     run: tryToRemoveChargedOrders,
   },
+  'purges the wrong orders, and brings them back': { phases: RUNNING, chance: 0.2, run: purgeAndRepair },
   // A restore would forget an abort that has not come through the outbox, so a backup must follow.
   'purges a kind, and aborts a key': { phases: ['kept', 'recovered'], chance: 0.3, run: stopByFilter },
   // A restore would forget the versions of the workflows that began in the lost time, so a backup must follow.

@@ -26,6 +26,7 @@ const TROUBLES = {
   refuses: { acts: false, status: 422 },
   'acts but reports a failure': { acts: true, status: 422 },
   'acts but never answers': { acts: true, status: undefined },
+  'ignores keys': { acts: true, status: 204 },
 } as const;
 const HEALTHY = { acts: true, status: 204 } as const;
 
@@ -102,6 +103,7 @@ export class Providers {
     const caller = String(request.headers['caller'] ?? 'push');
     const trouble = this.#troubles.get(`${provider} ${subject}`);
     const { acts, status } = trouble === undefined ? HEALTHY : TROUBLES[trouble];
+    if (trouble === 'ignores keys') this.#keys.delete(key);
     const outcome = acts && !isCheck(provider) ? this.#act(key) : 'did not act';
     this.calls.push({ provider, subject, key, action_key, caller, outcome, at_ms: Date.now() });
     if (status !== undefined) response.writeHead(status).end();

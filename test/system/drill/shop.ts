@@ -35,6 +35,8 @@ export class Shop {
   lost_since_ms = Number.POSITIVE_INFINITY;
   /** The version of the workflow `sell` in the programs that start. */
   version = 1;
+  /** Whether the operator must repeat the repair of a wrong purge after each restore. */
+  repairs_purges = false;
   /** The queues that the shop has added since it opened. */
   readonly #added = new Map<string, ShopQueue>();
 

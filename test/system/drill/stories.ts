@@ -7,6 +7,7 @@ import { orderDuringFaultyDeployment, orderWithTroubledCommit, repairClaims } fr
 import { type Customer, LONG_WAIT_MS } from './customer.js';
 import { ANY_TIME, type Phase, RUNNING } from './phases.js';
 import type { Provider, Trouble } from './providers.js';
+import { purgeOrder, reversePurges } from './purges.js';
 import { redrive, redriveFromStep } from './repairs.js';
 import { LANGUAGES } from './services/service.js';
 
@@ -206,6 +207,29 @@ export const STORIES: Readonly<Record<string, readonly Stage[]>> = {
   misaddressed: [
     stage('orders a parcel that uses up the attempts of a step', RUNNING, orderWithoutAddress),
     stage('has the operator redrive it from an earlier step', RUNNING, redriveFromStep),
+  ],
+  undeterred: [
+    stage('orders a parcel that needs an approval, and uses up the attempts of a step', RUNNING, async (customer) => {
+      await customer.place({ approval_ms: LONG_WAIT_MS, trouble: ['address', 'is down'] });
+      await customer.untilDead();
+    }),
+    stage('approves the dead letter', ANY_TIME, (customer) => customer.approve('approved')),
+    stage('has the operator redrive the approved order', RUNNING, async (customer) => {
+      await customer.untilRelayed();
+      customer.repair('address');
+      await redrive(customer.shop);
+    }),
+  ],
+  // Unlike in the operator's action, a whole disaster may lie between the purge and its repair.
+  overlooked: [
+    stage('orders a parcel that needs an approval, and the operator purges it', BEFORE_LOSS, async (customer) => {
+      await customer.placeForApproval();
+      await purgeOrder(customer);
+    }),
+    stage('approves or cancels the purged order', ANY_TIME, (customer) =>
+      customer.random.chance(0.5) ? customer.approve('approved') : customer.cancel('refunded'),
+    ),
+    stage('has the operator reverse the purge', RUNNING, ({ shop }) => reversePurges(shop)),
   ],
   unrefunded: [
     stage('cancels a parcel, and the bank refuses the refund', RUNNING, async (customer) => {

@@ -33,14 +33,20 @@ export interface Target {
 export type Role = 'sell' | 'pack' | 'credit' | 'receipt' | 'payout' | 'accounting' | 'label' | 'invoice' | 'ticket';
 
 /**
- * Go lacks `approve`, and only Node.js has the relay. A send uses its dedup id as its key too, and the mode `pending`.
+ * Go lacks `approve` and `delay_ms`, and only Node.js has the relay. A send uses its dedup id as its key too, and the mode `pending`.
  * After a `deploy` with `bug`, the work of a claim runs COMMIT once it has written that entry, and then fails.
  */
 export type Command =
   | ({ readonly do: 'open'; readonly database: string; readonly providers: string } & Access)
   | { readonly do: 'work'; readonly queue: string; readonly role: Role; readonly version: number }
   | { readonly do: 'deploy'; readonly bug: Entry | undefined }
-  | { readonly do: 'send'; readonly queue: string; readonly dedup_id: string; readonly order: Order }
+  | {
+      readonly do: 'send';
+      readonly queue: string;
+      readonly dedup_id: string;
+      readonly order: Order;
+      readonly delay_ms: number | undefined;
+    }
   | ({ readonly do: 'cancel' | 'approve' } & Target)
   | { readonly do: 'start_relay' | 'stop_relay' | 'close' };
 

@@ -30,7 +30,8 @@ async function run(command: Command): Promise<Answer> {
       connections.bug = command.bug;
       break;
     case 'send': {
-      const options = { dedupId: command.dedup_id, key: command.dedup_id, dedupMode: 'pending' } as const;
+      const { dedup_id, delay_ms } = command;
+      const options = { dedupId: dedup_id, key: dedup_id, dedupMode: 'pending', delayMs: delay_ms } as const;
       const { outboxId } = await inTransaction(pool, (tx) =>
         outbox.send(tx, client.queue(command.queue), command.order, options),
       );

@@ -13,6 +13,7 @@ interface DrillMutant extends Mutant {
 }
 
 const SEEDS_MAX = 20;
+const RESUMABLE = 'store/named/replicated/leases/control/resumable.js';
 
 const MUTANTS: readonly DrillMutant[] = [
   {
@@ -86,6 +87,36 @@ const MUTANTS: readonly DrillMutant[] = [
     ],
     violation: /^ {2}undone although shipped: .*charge/m,
     seed: 1,
+  },
+  {
+    name: 'an abort does not reach a purged message',
+    changes: [
+      {
+        file: 'store/named/replicated/leases/control/abort.js',
+        from: 'isResumable(partition, group, id)',
+        to: 'false',
+      },
+    ],
+    violation: /^Order purged-cancelling.*\n {2}ran although cancelled/m,
+    seed: 14,
+  },
+  {
+    name: 'a purged message keeps no signal',
+    changes: [{ file: RESUMABLE, from: '|| isResumable(partition, group, id)', to: '' }],
+    violation: /^Order purged-approving.*\n {2}missing: .*shipment/m,
+    seed: 14,
+  },
+  {
+    name: 'a dead letter keeps no signal',
+    changes: [{ file: RESUMABLE, from: 'group.dead.firstWithId(id) !== undefined || hasMoved', to: 'hasMoved' }],
+    violation: /^Order undeterred.*\n {2}missing: .*shipment/m,
+    seed: 1,
+  },
+  {
+    name: 'a replay with only_purged is an ordinary one',
+    changes: [{ file: 'store/named/replicated/leases/feature.js', from: 'if (replay.only_purged)', to: 'if (false)' }],
+    violation: /^Order finished-before-purge.*\n {2}repeated: charge$/m,
+    seed: 14,
   },
 ];
 
