@@ -18,6 +18,10 @@ const KINDS = {
   leased: 'first',
   /** By job: its position while a replay has yet to clear its journal. */
   replayed: 'first',
+  /** By job: a replay with `only_purged` has had its group. */
+  restoring: 'first',
+  /** By job: it has been acknowledged, and has neither died nor been redriven since. */
+  acknowledged: 'first',
   /** By job: the renewals with which it has died, and the one that a replay has yet to give it. */
   died_with: 'first',
   renewing: 'first',

@@ -143,8 +143,8 @@ export class Observer {
     this.check(copy.state_bytes === state.state_bytes, 'a snapshot has all unfinished work', place);
   }
 
-  #isRepetition({ replay, purge, abort, signal, returns, dead_letters }: PartitionCommand): boolean {
-    const change = (replay ?? purge ?? abort ?? signal ?? returns ?? dead_letters)?.change;
+  #isRepetition({ replay, purge, abort, signal, returns, dead_letters, end_messages }: PartitionCommand): boolean {
+    const change = (replay ?? purge ?? abort ?? signal ?? returns ?? dead_letters ?? end_messages)?.change;
     if (change === undefined) return false;
     this.facts.add('changed', String(change.key));
     return this.facts.count('changed', String(change.key)) > 1;

@@ -40,10 +40,16 @@ const redrive = aimed(isDead, async (world, { job, queue, group, id }) => {
 
 const drop = aimed(isDead, ({ client }, { queue, group, id }) => client.admin.drop(queue, group, { ids: [id] }));
 
+/** Whether a replay can reverse the purge of a job. */
+const isPurged = ({ status, partition }: Job): boolean =>
+  status?.outcome === 'purged' && hasFeature(partition.level, 'replay_of_purged');
+
 const replay = aimed(
-  ({ original }) => original,
-  (world, { job, queue, group }) =>
-    world.client.admin.replay(queue, group, job.original?.time_ms ?? 0, {}, { new_keys: wantsNewKeys(world, job) }),
+  (job) => job.original ?? isPurged(job),
+  (world, { job, queue, group }) => {
+    const mode = isPurged(job) && job.id % 3 !== 0 ? { only_purged: true } : { new_keys: wantsNewKeys(world, job) };
+    return world.client.admin.replay(queue, group, job.original?.time_ms ?? 0, {}, mode);
+  },
 );
 
 /** Whether a purge or an abort takes the path of the actions by filter. */
@@ -59,7 +65,10 @@ const purge = aimed(isOpen, (world, { job, queue, group }) => {
 
 const cancel = aimed(isOpen, ({ client }, { queue, id }) => client.admin.cancelMessage(queue, id));
 
-const abort = aimed(isOpen, (world, { job, queue, group, id }) => {
+/** With stable keys, aborts and signals also reach a purged job. */
+const isReachable = (job: Job): boolean => job.is_open || (job.is_stable && isPurged(job));
+
+const abort = aimed(isReachable, (world, { job, queue, group, id }) => {
   const { client, random } = world;
   const { key, tenant } = job.content;
   const scope = random.chance(0.5) ? { group } : { reason: 'unwanted' };
@@ -78,7 +87,7 @@ const replace = aimed(
 );
 
 const signal = aimed(
-  ({ is_open, content, journal }) => is_open && (content.series || journal.length),
+  (job) => isReachable(job) && (job.content.series || job.journal.length),
   ({ client, random }, { queue, id }) => client.workflows.signal(queue, id, { name: random.pick(SIGNALS), value: '1' }),
 );
 

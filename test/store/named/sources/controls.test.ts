@@ -22,6 +22,18 @@ test('an abort says whether its message had begun, had ended, or is unknown', as
   t.deepEqual(await ready(), []);
 });
 
+test('no abort calls a message unstarted that a purge may have interrupted', async (t) => {
+  const { sendRows, next, abort, client, run } = await startOutbox(t, { history_ms: HOUR_MS });
+  await sendRows([{ name: 'idle' }, { name: 'gone' }, { name: 'back' }]);
+  const [released] = [await next(), await next(), await next()];
+  // A release takes its attempt back.
+  await run(client.leases.release('orders', [released.receipt]));
+  await run(client.admin.purge('orders', 'default'));
+  t.deepEqual([await abort('idle'), await abort('gone'), await abort('gone')], ['aborted', 'aborted', 'aborted']);
+  await run(client.admin.replay('orders', 'default', 0, {}, { only_purged: true }));
+  t.is(await abort('back'), 'aborted');
+});
+
 test('an abort is too late for a workflow that has begun a final step', async (t) => {
   const { sendRows, next, abort, client, run } = await startOutbox(t);
   await sendRows([{ name: 'paid' }, { name: 'sent' }]);

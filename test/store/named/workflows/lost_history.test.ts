@@ -58,6 +58,40 @@ test('a message that was sent after the restore, or was not due before it, ends 
   for (const id of [delayed, await send()]) like(t, (await abort(id)).groups, [ABORTED]);
 });
 
+/** Each leaves a message that an operator of the lost cluster may have replayed. */
+const REMOVALS: Record<string, (orders: Orders) => Promise<string>> = {
+  async purged({ send, client, run }) {
+    const id = await send();
+    await run(client.admin.purge('orders', 'default'));
+    return id;
+  },
+  async 'purged after its redrive'({ begin, redrive, client, run }) {
+    const order = await begin();
+    await order.nack({ dead: true });
+    await redrive();
+    await run(client.admin.purge('orders', 'default'));
+    return order.id;
+  },
+  async expired({ send, clock }) {
+    const id = await send();
+    await clock.advance(65_000);
+    return id;
+  },
+  async skipped({ send, client, run }) {
+    await run(client.catalog.putGroup('orders', 'default', { kinds: ['refund'] }));
+    return send();
+  },
+};
+
+for (const [removal, remove] of Object.entries(REMOVALS)) {
+  test(`a message that was ${removal} before the backup may have run since`, async (t) => {
+    const orders = await startOrders(t, { history_ms: HOUR_MS, retention_ms: 60_000 });
+    const id = await remove(orders);
+    await orders.restore();
+    like(t, (await orders.abort(id)).groups, [LOST]);
+  });
+}
+
 test('a message that fell due between the backup and the restore may have run', async (t) => {
   const { send, store, clock, abort } = await startOrders(t);
   const id = await send({ delay_ms: HOUR_MS });

@@ -4,6 +4,7 @@ import { KIND_HEADER } from '../../../../src/ts/common/queue_api/message_fields.
 import { removeDeadLetters } from '../../../../src/ts/store_client/queues/admin/dead_letter_removal.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { like } from '../../../support/like.js';
+import { message } from '../fixture.js';
 import { startWorkflows } from './fixture.js';
 
 const DELAY_MS = 30_000;
@@ -273,4 +274,81 @@ test('no replay brings back a purged child whose parent has taken the purge for 
     t.is(await run(client.admin.replay('parts', 'default', 0, {}, mode)), 1);
     t.is((await poll('parts')).length, 1);
   }
+});
+
+for (const has_other_group of [false, true]) {
+  test(`no replay brings back such a child if it was not due, ${has_other_group ? 'beside a second' : 'in its only'} group`, async (t) => {
+    const { begin, client, run, pass, poll, restart } = await startOrders(t);
+    if (has_other_group) await run(client.catalog.putGroup('parts', 'audit', {}));
+    await (await begin()).spawn('ship', [message('ship', { delay_ms: DELAY_MS })], {
+      on_dead_child: 'wait_unless_refused',
+    });
+    await pass(SETTLE_MS);
+    t.is(await run(client.admin.purge('parts', 'default')), 1);
+    await pass(SETTLE_MS);
+    restart();
+    await run(client.admin.replay('parts', 'default', 0, {}, { only_purged: true }));
+    await pass(DELAY_MS);
+    t.deepEqual(await poll('parts'), []);
+  });
+}
+
+test('an abort reaches a purged message in a group that is younger than the message', async (t) => {
+  const { send, addGroup, purge, client, run, restore } = await startOrders(t);
+  const id = await send();
+  await addGroup('billing', { start: 'earliest' });
+  t.is(await purge('billing'), 1);
+  t.true((await run(client.status.abort('orders', id, { group: 'billing' }))).abort_applied);
+  t.is(await restore('billing'), 0);
+});
+
+test('an abort is too late for a message that was acknowledged, replayed and purged before stable_keys', async (t) => {
+  const { begin, replay, purge, abort, client, run } = await startOrders(t, { history_ms: HISTORY_MS });
+  const done = await begin();
+  await done.ack();
+  await replay();
+  await purge();
+  await run(client.catalog.updateQueue('orders', { stable_keys: true }));
+  t.false(await abort(done.id));
+});
+
+test('an abort is too late for a skipped message that a deleted group may have handled', async (t) => {
+  const { begin, send, abort, addGroup, client, run, restart } = await startOrders(t);
+  const done = await begin();
+  await done.ack();
+  await run(client.catalog.deleteGroup('orders', 'default'));
+  await addGroup('default', { start: 'latest', kinds: ['order'] });
+  restart();
+  t.deepEqual([await abort(done.id), await abort(await send(ofKind('refund')))], [false, true]);
+});
+
+for (const removal of ['purged', 'expired']) {
+  test(`a parent that is ${removal} when its child begins a step with an undo stays out of a replay`, async (t) => {
+    const { begin, purge, replay, next, pass, client, run } = await startOrders(t, {
+      ...STABLE,
+      retention_ms: DELAY_MS,
+    });
+    await (await begin()).spawn('ship', 1);
+    await (removal === 'purged' ? purge() : pass(DELAY_MS));
+    await pass(SETTLE_MS);
+    const { receipt } = await next('parts');
+    await run(client.workflows.record('parts', { receipt, begin: { name: 'reserve', action_key: 'key' } }));
+    await pass(SETTLE_MS);
+    t.is(await replay(), 0);
+  });
+}
+
+test('a parent that is back from a purge does not count as acknowledged when its child begins such a step', async (t) => {
+  const { begin, purge, restore, replay, next, pass, client, run } = await startOrders(t);
+  const order = await begin();
+  await order.spawn('ship', 1);
+  await order.wait('join', 'children');
+  await purge();
+  await pass(SETTLE_MS);
+  await restore();
+  const { receipt } = await next('parts');
+  await run(client.workflows.record('parts', { receipt, begin: { name: 'reserve', action_key: 'key' } }));
+  await pass(SETTLE_MS);
+  await next();
+  t.is(await replay(), 0);
 });

@@ -25,10 +25,25 @@ export function replays(change: Change, job: Job): boolean {
   const { replay } = change.command;
   // The command may first convert a partition of level 2, which returns the groups' redriven messages to the table.
   const original = job.original ?? change.after.get(job.name)?.original;
-  if (!replay || !isFor(change, job) || !original || original.time_ms < replay.since_ms) return false;
+  if (!replay || replay.only_purged || !isFor(change, job) || !original || original.time_ms < replay.since_ms)
+    return false;
   if (change.now.level < 4 && partition.shared?.redriven.has(original.position)) return false;
   // A new group inherits the aborts that were for all groups.
   return !is_aborted && status?.outcome !== 'replaced' && !group.control?.aborted.has(original.position);
+}
+
+/** Whether a command is a replay with `only_purged` that covers a job. */
+function restores(change: Change, job: Job): boolean {
+  const { replay } = change.command;
+  if (!replay?.only_purged || !isFor(change, job) || job.status?.outcome !== 'purged' || job.is_marked) return false;
+  return (job.original?.time_ms ?? replay.since_ms) >= replay.since_ms;
+}
+
+/** Whether a command aborts a job with stable keys that was purged or has expired. */
+function abortsRemoved(change: Change, job: Job): boolean {
+  const { id, status, partition, dead_letters } = job;
+  if (change.command.abort?.id !== id || !isFor(change, job) || !partition.hasStableKeys(id)) return false;
+  return dead_letters === 0 && ['purged', 'expired'].includes(status?.outcome ?? '');
 }
 
 /** Whether a command aborts a message. An abort by filter leaves it alone unless one of its groups has yet to run it. */
@@ -111,6 +126,7 @@ export function checkCauses(change: Change, observer: Observer): void {
   for (const [name, was] of before) {
     if (!partition.groups.has(was.group.entry.group_id)) continue;
     const is = after.get(name);
+    if (checkRemoved(change, was, is, observer)) continue;
     if (was.is_open) checkEnd(change, was, is, observer);
     else checkSettled(change, was, is, observer);
     checkRepeat(change, was, is, observer);
@@ -134,6 +150,26 @@ export function checkCauses(change: Change, observer: Observer): void {
     else if (replays(change, is)) observer.check(is.is_open, 'a replay delivers its message', is);
     else observer.check(!is.is_open || returns(change, is), 'nothing repeats without a cause', is);
   }
+}
+
+/** Checks the two ways in which a purged or expired job can change, and returns whether one of them has applied. */
+function checkRemoved(change: Change, was: Job, is: Job | undefined, observer: Observer): boolean {
+  const { facts } = observer;
+  const { name, original, partition } = was;
+  if (abortsRemoved(change, was) && !facts.last('leased', messageOf(was)))
+    observer.check(is?.is_aborted, 'an abort reaches a removed message', was);
+  if (abortsRemoved(change, was) && is?.is_aborted) {
+    observer.checkAcross(!facts.last('acknowledged', name), 'an abort spares an acknowledged message', was);
+    return true;
+  }
+  if (was.is_open && is?.status?.outcome === 'acknowledged') facts.add('acknowledged', name);
+  if (is?.dead_letters || returns(change, was)) facts.add('acknowledged', name, false);
+  // A message that was not due returns to its delay in a later step, and a purged copy has a later time than its original.
+  if (change.command.replay?.only_purged && isFor(change, was)) facts.add('restoring', name);
+  const was_not_due = original && partition.control?.purged_delays.due_times.has(original.position);
+  if (restores(change, was) && !was_not_due && !(original && was.group.control?.aborted.has(original.position)))
+    observer.check(is?.is_open || is?.is_aborted, 'a replay of the purged messages delivers its message', was);
+  return Boolean(was.status?.outcome === 'purged' && is?.is_open && facts.last('restoring', name));
 }
 
 function checkEnd(change: Change, was: Job, is: Job | undefined, observer: Observer): void {
@@ -212,7 +248,9 @@ function checkRepeat(change: Change, was: Job, is: Job | undefined, observer: Ob
   const comes_back = returns(change, was) && (!is_over || is?.renewal !== was.renewal);
   const is_redriven = (has_left && dead_letters?.redrive) || comes_back;
 
-  const has_grown = (is?.is_open && !was.is_open) || (was.is_due && (is?.copies.length ?? 0) > was.copies.length);
+  // An open job has no reference until the replay of the purged messages has examined it.
+  const copies_max = Math.max(was.copies.length, Number(was.is_open));
+  const has_grown = (is?.is_open && !was.is_open) || (was.is_due && (is?.copies.length ?? 0) > copies_max);
   if (is_redriven && (was.is_aborted || was.is_marked) && hasFeature(change.now.level, 'lasting_aborts')) {
     observer.check(is?.is_aborted, 'a redrive keeps an abort', was);
   } else if (is_redriven || replays(change, was)) {

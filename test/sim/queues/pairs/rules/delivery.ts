@@ -12,8 +12,11 @@ export function checkLeases({ before, after, leased }: Change, observer: Observe
     observer.facts.add('leased', messageOf(job));
     observer.check(before.get(name)?.is_open && !job.is_aborted, 'no finished or aborted message starts', job);
     const others = [...after.values()].filter((other) => other.group === group && !leased.includes(other));
+    // A message that has started keeps its turn if a replay brings back the purged ones of its key.
+    const yields = (other: Job): boolean =>
+      asTakenBefore(job).is_taken && !other.is_taken && observer.facts.count('restoring', other.name) > 0;
     observer.check(
-      !others.some((other) => blocks(asTakenBefore(other), asTakenBefore(job))),
+      !others.some((other) => !yields(other) && blocks(asTakenBefore(other), asTakenBefore(job))),
       'each key is delivered in order',
       job,
     );

@@ -118,6 +118,8 @@ export class Partition implements MessageSource {
   first_hashed_id = Number.POSITIVE_INFINITY;
   /** The messages from this id on were stored while the queue had `stable_keys`. */
   first_stable_id = Number.POSITIVE_INFINITY;
+  /** With `stable_keys`: the `end_position` when a group was last deleted. It may have handled the messages before it. */
+  last_group_deletion = 0;
   /** For a pub: the items up to this cursor were there before a first group that started at the latest. */
   copied_after = 0;
   /** For a pub: all items up to this cursor have been copied into the partition or skipped. */
@@ -386,6 +388,7 @@ export class Partition implements MessageSource {
 
   /** Frees what deleted groups have used. Ticks then release their messages, and sweep the rows of `control`. */
   #dropGroups(deleted: readonly LeaseGroup[]): void {
+    if (deleted.length > 0 && this.settings.stable_keys) this.last_group_deletion = this.end_position;
     for (const { entry } of deleted) this.shares?.forget(entry.group_id);
     for (const group of deleted) if (group instanceof LaneGroup) group.dropAll();
     if (deleted.some(({ dead, workflows }) => dead.count > 0 || workflows !== null)) this.control?.startSweep();

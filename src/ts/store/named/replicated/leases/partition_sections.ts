@@ -119,6 +119,16 @@ const SECTIONS: Readonly<Record<string, PartitionSection>> = {
       for (const { outcomes } of shared?.groups ?? []) outcomes.finished_before.decode(reader);
     },
   },
+  last_group_deletion: {
+    isUsed: ({ last_group_deletion }) => last_group_deletion > 0,
+    encode({ last_group_deletion }, writer) {
+      writer.reserve(8);
+      writer.u64(last_group_deletion);
+    },
+    decode(partition, reader) {
+      partition.last_group_deletion = reader.u64();
+    },
+  },
   purged_due_times: {
     isUsed: ({ control }) => control !== null && control.purged_delays.due_times.count > 0,
     encode: ({ control }, writer) => control?.purged_delays.due_times.encode(writer),

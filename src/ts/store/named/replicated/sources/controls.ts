@@ -111,8 +111,8 @@ function abortOnce(
 function wasDelivered({ group, status }: GroupStatus): boolean {
   const { id, attempts, position } = status.ref;
   if (attempts > 0 || status.failures.length > 0 || DELIVERED_OUTCOMES.includes(status.outcome)) return true;
-  // A redrive, a release and a wait set the attempts back.
-  if (group instanceof LaneGroup && group.isRedriven(position)) return true;
+  // A redrive, a replay, a release and a wait set the attempts back.
+  if (group instanceof LaneGroup && (group.isRedriven(position) || group.outcomes.summary(id))) return true;
   return group?.unsettled.get(id) !== undefined || (group?.workflows?.journals.get(group, id)?.entries ?? 0) > 0;
 }
 

@@ -258,9 +258,11 @@ export class Undos {
     const has_ended = this.#journals.get(group, id)?.phase === Phase.ended;
     // A workflow without a state of its own may have been acknowledged before this report.
     const has_failed = group.isAbortRequested(id) || group.dead.firstWithId(id) !== undefined;
-    const { purged } = this.#partition.laneGroup(group.entry.group_id).outcomes.bulk;
-    const is_purged = this.#partition.copiesOf(id).some(({ position }) => purged.has(position));
-    const was_acknowledged = has_ended && !has_failed && !is_purged;
+    const { purged, expired } = this.#partition.laneGroup(group.entry.group_id).outcomes.bulk;
+    const is_removed = this.#partition
+      .copiesOf(id)
+      .some(({ position }) => purged.has(position) || expired.has(position));
+    const was_acknowledged = has_ended && !has_failed && !is_removed;
     this.save(group, journal, { ...(this.of(journal) ?? { ...NO_UNDOS, was_acknowledged }), child_had_undo: true });
     group.workflows?.child_lifecycle.reportUndo(group, id);
   }

@@ -284,9 +284,16 @@ export class GroupControl {
     for (const part of [this.aborts, this.aborted, this.gaps, this.replayed, this.times]) part.decode(reader);
   }
 
-  /** Keeps a message that the group has finished out of its replays. */
+  /** Keeps a message that the group has finished out of its replays. One that was not due then counts as aborted. */
   excludeFromReplays(id: number): void {
-    for (const ref of this.#partition.copiesOf(id)) this.#skip(ref);
+    const { delayed, control } = this.#partition;
+    const copies = this.#partition.copiesOf(id);
+    for (const ref of copies) this.#skip(ref);
+    // Such a message has yet to get its last position, so only a mark by its id lasts.
+    const is_not_due = copies[0]
+      ? control?.purged_delays.due_times.has(copies[0].position)
+      : delayed.table.firstWithId(id);
+    if (is_not_due) this.aborts.put({ key: id, attempts: 0, is_forced: 1, awaits_redrive: 0, ...NO_RECORD });
   }
 
   /** Whether a replay is about to end a message's lease, and to clear its journal. */

@@ -24,7 +24,7 @@ export function isLostLetter(group: LeaseGroup | undefined, id: number): boolean
 }
 
 /**
- * Marks the unfinished messages, the dead letters and the purged messages of a partition that has gone back in time, if
+ * Marks the unfinished messages, the dead letters and the resumable messages of a partition that has gone back in time, if
  * its queue has `stable_keys`. A message that is still not due at `restored_ms` cannot have begun.
  */
 export function markMayHaveRun(partition: Partition, restored_ms: number): void {
@@ -36,11 +36,32 @@ export function markMayHaveRun(partition: Partition, restored_ms: number): void 
     mark(group.refsIn(group.waiting, 0));
     mark(group.refsIn(group.taken, 0));
     mark(group.dead.from(0));
-    mark(group.refsIn(group.outcomes.bulk.purged, 0));
+    mark(removedFrom(partition, group));
     if (group.filter !== null) mark(group.refsIn(group.filter.unexamined, 0));
   }
+  mark(skippedByAll(partition));
   if (partition.groups.size === 0) mark(partition.messages.from(partition.history_end));
   for (const ref of partition.delayed.table.from(0)) if (ref.time_ms <= restored_ms) mark([ref]);
+}
+
+/** The messages that a group has purged or let expire. */
+function* removedFrom({ shared }: Partition, group: LaneGroup): Generator<MessageRef> {
+  const { outcomes } = group;
+  yield* group.refsIn(outcomes.bulk.purged, 0);
+  yield* group.refsIn(outcomes.bulk.expired, 0);
+  // The end of a redriven copy shows only in its summary.
+  for (const copy of shared ? group.refsIn(shared.redriven, 0) : []) {
+    const ending = outcomes.summary(copy.id)?.ending;
+    if (ending === 'open' || ending === 'expired') yield copy;
+  }
+}
+
+function skippedByAll({ shared }: Partition): Iterable<MessageRef> {
+  const [first, ...others] = shared?.groups ?? [];
+  if (first === undefined) return [];
+  let positions = first.outcomes.bulk.skipped;
+  for (const { outcomes } of others) positions = positions.without(positions.without(outcomes.bulk.skipped));
+  return first.refsIn(positions, 0);
 }
 
 /**

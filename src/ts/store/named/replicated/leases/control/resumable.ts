@@ -6,18 +6,17 @@
 import { restart } from '../../workflows/restarts.js';
 import type { CommandContext } from '../command.js';
 import type { LaneGroup } from '../lanes/lane_group.js';
-import type { LeaseGroup } from '../lease_group.js';
 import type { Partition } from '../partition.js';
 import { lastOutcomeOf } from '../status.js';
 import { isUnfinished } from '../unfinished.js';
 
 /** Whether a group has purged a message or let it expire, or every group has skipped it. */
 export function isResumable(partition: Partition, group: LaneGroup, id: number): boolean {
-  if (!partition.settings.stable_keys || group.isAbortRequested(id) || isUnfinished(partition, group, id)) return false;
+  // `finished_before` may lack a message from before that setting.
+  if (!partition.hasStableKeys(id) || group.isAbortRequested(id) || isUnfinished(partition, group, id)) return false;
   if (group.dead.count > 0 && group.dead.firstWithId(id) !== undefined) return false;
   const outcome = lastOutcomeOf(partition, group, id);
-  // A message that another group has taken was not meant for this one.
-  if (outcome === 'skipped') return [...partition.groups.values()].every((each) => hasSkipped(partition, each, id));
+  if (outcome === 'skipped') return isSkippedByAll(partition, id);
   if (outcome !== 'purged' && outcome !== 'expired') return false;
   // If only a replay was discarded, the message may have had its effects.
   return !partition.copiesOf(id).some(({ position }) => group.outcomes.finished_before.has(position));
@@ -47,8 +46,12 @@ export function resume(partition: Partition, group: LaneGroup, id: number, now: 
   restart(group, id, 0, now);
 }
 
-function hasSkipped(partition: Partition, group: LeaseGroup, id: number): boolean {
-  return !isUnfinished(partition, group, id) && lastOutcomeOf(partition, group, id) === 'skipped';
+/** A message that another group has taken was not meant for this one. That group may have been deleted since. */
+function isSkippedByAll(partition: Partition, id: number): boolean {
+  if ((partition.copiesOf(id)[0]?.position ?? 0) < partition.last_group_deletion) return false;
+  return [...partition.groups.values()].every(
+    (group) => !isUnfinished(partition, group, id) && lastOutcomeOf(partition, group, id) === 'skipped',
+  );
 }
 
 /** Whether a message has left a group for its dead-letter queue. */

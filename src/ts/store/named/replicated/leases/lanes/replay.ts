@@ -58,6 +58,8 @@ export class Replay {
     // With a filter, each message counts as skipped until it has passed.
     if (at_latest || group.filter !== null) skipped.addAll(this.#replayable(0));
     if (!at_latest) this.rewind(0, false, 0);
+    // Unlike other replays, this one covers no message that the group has finished.
+    group.outcomes.finished_before.clear();
   }
 
   /** The messages that a replay from a position adds to the backlog, if they pass the filter. */
