@@ -116,6 +116,7 @@ const FEATURE_LEVELS = {
   undos: [8, 'a step with an undo, or a final step,'],
   workflow_versions: [8, 'the version of a workflow'],
   replay_of_purged: [8, 'replaying the purged messages'],
+  replayed_children: [8, 'following a replayed child whose dead letter is gone'],
   yielding: [8, 'letting other messages pass a postponed one'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
 

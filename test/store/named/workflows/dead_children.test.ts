@@ -2,6 +2,7 @@
 import test from 'ava';
 import { ChildState } from '../../../../src/ts/protocol/queues/workflows.js';
 import { like } from '../../../support/like.js';
+import { message } from '../fixture.js';
 import { callService } from '../master/fixture.js';
 import { assertRefused } from '../shared_store.js';
 import { HOUR_MS, joined, startWorkflows } from './fixture.js';
@@ -16,6 +17,7 @@ const redriveParts = ({ run, client }: World) => run(client.admin.redrive('parts
 const returnParts = async ({ run, client }: World) =>
   run(client.status.returnDeadLetters(await run(client.catalog.getQueue('parts')), ['default'], {}));
 const dropParts = ({ run, client }: World) => run(client.admin.drop('parts', 'default', ALL));
+const replayParts = ({ run, client }: World) => run(client.admin.replay('parts', 'default', 0));
 const join = async ({ next }: World) => (await next()).wait('all', 'children');
 
 /** Lets the stores inform each other, and restarts them from checkpoints. */
@@ -58,9 +60,9 @@ async function replaceDeadSaga(world: World): Promise<string> {
 }
 
 /** Starts a parent that waits for one dead child. */
-async function awaitDeadChild(world: World) {
+async function awaitDeadChild(world: World, key = '') {
   const order = await world.begin();
-  await order.spawn('ship', 1, WAIT);
+  await order.spawn('ship', [message('0', { key })], WAIT);
   await order.wait('all', 'children');
   const child = await world.next('parts');
   await child.nack(DEAD);
@@ -171,6 +173,7 @@ for (const queue of ['parts', 'failed']) {
 
 const ENDS: Record<string, [outcome: string, end: (world: World, child: string) => Promise<unknown>]> = {
   'is dropped': ['dead_lettered broken', dropParts],
+  'is cancelled': ['dead_lettered broken', ({ run, client }, child) => run(client.admin.cancelMessage('parts', child))],
   'is aborted': ['aborted', ({ run, client }, child) => run(client.status.abort('parts', child, {}))],
   'loses its queue': ['lost', ({ run, client }) => run(client.catalog.deleteQueue('parts'))],
   'expires after a redrive': ['expired', redriveParts],
@@ -193,6 +196,54 @@ for (const [event, [outcome, end]] of Object.entries(ENDS)) {
     t.deepEqual([await join(world), await world.children(id)], [joined(1, 0, 1), [`0 ${outcome}`]]);
   });
 }
+
+const PURGES = {
+  group: ({ run, client }: World) => run(client.admin.purge('parts', 'default')),
+  key: ({ run, client }: World) => run(client.admin.purgeMatching('parts', 'default', { key: 'k' })),
+};
+
+for (const [scope, purge] of Object.entries(PURGES)) {
+  // A replay takes a dead letter that blocks its key, and leaves any other.
+  for (const remover of ['the replay', 'a drop']) {
+    test(`a purge of its ${scope} ends a replayed child whose dead letter ${remover} has removed`, async (t) => {
+      const world = await startWorkflows(t, {}, { history_ms: HOUR_MS, strict_order: remover === 'the replay' });
+      const { id } = await awaitDeadChild(world, 'k');
+      await replayParts(world);
+      await world.next('parts');
+      if (remover === 'a drop') await dropParts(world);
+      await settle(world);
+      const { dead_children } = (await world.details(id)) ?? {};
+      await purge(world);
+      await settle(world);
+      t.deepEqual([dead_children, await world.children(id)], [0, ['0 purged']]);
+      t.deepEqual(await join(world), joined(1, 0, 1));
+    });
+  }
+}
+
+test('a replayed child stays dead while it has a dead letter that can be redriven', async (t) => {
+  const world = await startWorkflows(t, {}, { history_ms: HOUR_MS, strict_order: true });
+  const { id } = await awaitDeadChild(world, 'k');
+  // The purge frees the key, so the replays leave the first dead letter, and take only the second.
+  await PURGES.group(world);
+  await replayParts(world);
+  await (await world.next('parts')).nack(DEAD);
+  await replayParts(world);
+  await world.next('parts');
+  await PURGES.group(world);
+  await settle(world);
+  like(t, await world.details(id), { waiting_for: 'children', dead_children: 1, children: { failed: 0 } });
+});
+
+test('below level 8, a child stays dead although a replay has taken its dead letter', async (t) => {
+  const world = await startWorkflows(t, {}, { strict_order: true });
+  world.child_store.log.level = 7;
+  const { id } = await awaitDeadChild(world, 'k');
+  await replayParts(world);
+  await world.next('parts');
+  await settle(world);
+  like(t, await world.details(id), { dead_children: 1 });
+});
 
 test('a forced abort ends the wait for a child in a dead-letter queue that is never empty', async (t) => {
   const world = await startWorkflows(t);

@@ -21,6 +21,7 @@
  * | dead              | It is redriven.                                            | unfinished        | `redriven` |
  * |                   | It moves to the dead-letter queue (`forwarded`).           | dead              | none       |
  * |                   | The parent stops waiting for it (`drop`, `giveUp`).        | dead              | `failed`   |
+ * |                   | Its dead letter goes during a replay (`review`, level 8).  | unfinished        | `redriven` |
  * |                   | A replay of its message is purged or expires.              | dead              | none       |
  * |                   | A replay of its message ends in another way.               | see rows 1 to 5   |            |
  * |                   | Its dead letter is gone, and cannot return (`review`).     | ended             | `ended`    |
@@ -156,8 +157,11 @@ export class ChildLifecycle {
       children.end(child, 'lost', NO_DETAILS);
       return;
     }
-    if (isUnfinished(this.#partition, group, id)) return;
     const stopped = children.stopped.get(id);
+    if (isUnfinished(this.#partition, group, id)) {
+      if (stopped !== undefined && this.#isOnlyReplayed(group, stopped)) this.redriven(group, id);
+      return;
+    }
     if (stopped === undefined) {
       // The child is `unfinished`, but its message is gone. This call ends its journal too, and comes back to `ended`.
       this.#workflows.ended(group, id, 'purged');
@@ -311,6 +315,12 @@ export class ChildLifecycle {
     }
     children.end(child, ending, NO_DETAILS);
     if (this.#mayReturn(child)) children.stop({ ...child, as_parent: 0, abort: ChildAbort.forced });
+  }
+
+  /** Whether a dead child whose message is unfinished has no dead letter any more. Its replay then counts as its redrive. */
+  #isOnlyReplayed(group: LeaseGroup, child: StoppedChild): boolean {
+    if (!hasFeature(this.#partition.level, 'replayed_children') || this.#phaseOf(child.key) !== 'dead') return false;
+    return !this.#mayReturn(child) && !hasDeadLetter(group, child.key);
   }
 
   /** Whether the dead-letter queue may still have a child. It has none that moved there up to `released_ms`. */
