@@ -312,8 +312,9 @@ export class WorkflowRules {
   #outcomesOf({ queue, copies, results, parent, may_be_lost, waits_if_dead }: Child): Set<string> {
     const outcomes = new Set<string>([...this.disruptions(queue), ...[...copies].flatMap(({ events }) => [...events])]);
     for (const other of ['replayed', 'rescheduled', 'copied']) outcomes.delete(other);
-    // No operator drops a dead letter.
-    if (waits_if_dead) outcomes.delete('dead_lettered');
+    // Operators drop a dead letter only by cancelling its message.
+    const may_be_dropped = [...copies].some(({ events }) => events.has('dead_lettered') && events.has('purged'));
+    if (waits_if_dead && !may_be_dropped) outcomes.delete('dead_lettered');
     if (results.size > 0) outcomes.add('acknowledged');
     if (mayBeAborted(parent)) outcomes.add('aborted');
     return may_be_lost ? outcomes.add('lost') : outcomes;
