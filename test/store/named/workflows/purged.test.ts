@@ -216,6 +216,15 @@ test('an abort after a forced purge delivers the workflow for its undos', async 
   t.is((await next()).id, order.id);
 });
 
+test('a purged message from before stable_keys takes aborts and signals too', async (t) => {
+  const { send, purge, abort, signal, restore, next, client, run } = await startOrders(t, { history_ms: HISTORY_MS });
+  const [cancelled, packed] = [await send(), await send()];
+  await run(client.catalog.updateQueue('orders', { stable_keys: true }));
+  await purge();
+  t.deepEqual([await abort(cancelled), await signal(packed, 'packed'), await restore()], [true, false, 1]);
+  t.deepEqual(await (await next()).wait('packed', 'signal'), { suspended: false, value: '1' });
+});
+
 test('without stable_keys, a purged message takes neither an abort nor a signal', async (t) => {
   const { send, purge, abort, signal } = await startOrders(t, { history_ms: HISTORY_MS });
   const id = await send();

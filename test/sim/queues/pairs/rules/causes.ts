@@ -39,10 +39,10 @@ function restores(change: Change, job: Job): boolean {
   return (job.original?.time_ms ?? replay.since_ms) >= replay.since_ms;
 }
 
-/** Whether a command aborts a job with stable keys that was purged or has expired. */
+/** Whether a command aborts a job that was purged or has expired, in a queue with `stable_keys`. */
 function abortsRemoved(change: Change, job: Job): boolean {
   const { id, status, partition, dead_letters } = job;
-  if (change.command.abort?.id !== id || !isFor(change, job) || !partition.hasStableKeys(id)) return false;
+  if (change.command.abort?.id !== id || !isFor(change, job) || !partition.settings.stable_keys) return false;
   return dead_letters === 0 && ['purged', 'expired'].includes(status?.outcome ?? '');
 }
 
@@ -156,10 +156,16 @@ export function checkCauses(change: Change, observer: Observer): void {
 function checkRemoved(change: Change, was: Job, is: Job | undefined, observer: Observer): boolean {
   const { facts } = observer;
   const { name, original, partition } = was;
-  if (abortsRemoved(change, was) && !facts.last('leased', messageOf(was)))
+  // An older message may have been replayed below level 8, which does not record what the group had finished.
+  const is_known = partition.hasStableKeys(was.id);
+  if (abortsRemoved(change, was) && is_known && !facts.last('leased', messageOf(was)))
     observer.check(is?.is_aborted, 'an abort reaches a removed message', was);
   if (abortsRemoved(change, was) && is?.is_aborted) {
-    observer.checkAcross(!facts.last('acknowledged', name), 'an abort spares an acknowledged message', was);
+    observer.checkAcross(
+      !is_known || !facts.last('acknowledged', name),
+      'an abort spares an acknowledged message',
+      was,
+    );
     return true;
   }
   if (was.is_open && is?.status?.outcome === 'acknowledged') facts.add('acknowledged', name);

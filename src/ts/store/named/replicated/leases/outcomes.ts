@@ -57,7 +57,7 @@ export class Outcomes {
     skipped: new PositionSet(),
     unknown: new PositionSet(),
   };
-  /** With `stable_keys`: the positions that a replay has covered after the group had acknowledged them or given them up. */
+  /** From level 8 on: the positions that a replay has covered after the group had acknowledged them or given them up. */
   readonly finished_before = new PositionSet();
   /** The number of attempts that have ever failed. */
   failed_count = 0;

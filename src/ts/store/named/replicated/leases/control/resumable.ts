@@ -12,8 +12,7 @@ import { isUnfinished } from '../unfinished.js';
 
 /** Whether a group has purged a message or let it expire, or every group has skipped it. */
 export function isResumable(partition: Partition, group: LaneGroup, id: number): boolean {
-  // `finished_before` may lack a message from before that setting.
-  if (!partition.hasStableKeys(id) || group.isAbortRequested(id) || isUnfinished(partition, group, id)) return false;
+  if (!partition.settings.stable_keys || group.isAbortRequested(id) || isUnfinished(partition, group, id)) return false;
   if (group.dead.count > 0 && group.dead.firstWithId(id) !== undefined) return false;
   const outcome = lastOutcomeOf(partition, group, id);
   if (outcome === 'skipped') return isSkippedByAll(partition, id);
@@ -48,7 +47,8 @@ export function resume(partition: Partition, group: LaneGroup, id: number, now: 
 
 /** A message that another group has taken was not meant for this one. That group may have been deleted since. */
 function isSkippedByAll(partition: Partition, id: number): boolean {
-  if ((partition.copiesOf(id)[0]?.position ?? 0) < partition.last_group_deletion) return false;
+  const position = partition.copiesOf(id)[0]?.position ?? 0;
+  if (!partition.hasStableKeys(id) || position < partition.last_group_deletion) return false;
   return [...partition.groups.values()].every(
     (group) => !isUnfinished(partition, group, id) && lastOutcomeOf(partition, group, id) === 'skipped',
   );

@@ -13,6 +13,7 @@
  * The group leases nothing during the first two phases. In the third, it leases the scheduled messages only if the
  * partition has no tenants or priorities (selection.ts). A group's first filter also starts these phases.
  */
+import { hasFeature } from '../../../../../common/queue_api/feature_levels.js';
 import { assert } from '../../../../../errors.js';
 import { PositionSet } from '../collections/position_set.js';
 import { DeliveryState } from '../delivery.js';
@@ -89,7 +90,8 @@ export class Replay {
     const restarted = renewal === 0 || only_skipped ? replayed : this.#replayable(position);
     if (restarted.count === 0) return 0;
     planRenewal(group, restarted, renewal);
-    if (group.settings.stable_keys) this.#noteFinished(replayed);
+    // The queue may get `stable_keys` later.
+    if (hasFeature(this.#source.level, 'replay_of_purged')) this.#noteFinished(replayed);
     const left_out = this.leftOutFrom(position, only_skipped, renewal);
     if (left_out.count > 0) this.#source.useControl().of(group).gaps.addAll(left_out);
     // Finished messages may lie between the skipped ones and the backlog, so the group needs its own chains.
