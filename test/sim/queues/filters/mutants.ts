@@ -19,7 +19,7 @@ export const FILTER_MUTANTS: readonly PlantedMutant[] = [
     name: 'a replay leaves out an unsettled message of another kind',
     violation: /key overtaken:/,
     changes: [
-      { file: `${LEASES}/lanes/replay.js`, from: '!this.#taken.positions.has(position) && !filter', to: '!filter' },
+      { file: `${LEASES}/lanes/replay.js`, from: '!this.#taken.positions.has(position) && !group', to: '!group' },
     ],
   },
   {
