@@ -117,6 +117,7 @@ const FEATURE_LEVELS = {
   workflow_versions: [8, 'the version of a workflow'],
   replay_of_purged: [8, 'replaying the purged messages'],
   replayed_children: [8, 'following a replayed child whose dead letter is gone'],
+  watched_copies: [8, 'reporting the read of a signal that a repetition has brought to another group'],
   yielding: [8, 'letting other messages pass a postponed one'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
 

@@ -136,6 +136,56 @@ test('one group is enough to read a signal, and all must end to leave it unread'
   t.is(await ask(second), 'message_finished');
 });
 
+/** Sends a watched signal while the group "default" has a dead letter, so that only "audit" stores it. */
+async function startWithOneCopy(t: ExecutionContext, id: string | undefined, settings: NewQueueSettings = {}) {
+  const flows = await start(t, { groups: ['default', 'audit'], ...settings });
+  const [order, audit] = [await flows.begin(), await flows.next('orders', { group: 'audit' })];
+  await order.nack({ dead: true });
+  return { ...flows, audit, ticket: await flows.watch(order.id, id) };
+}
+
+for (const [level, answer] of [
+  [7, 'message_finished'],
+  [8, 'read'],
+] as const) {
+  test(`at level ${level}, a sender gets ${answer} if only the copy from a plain repetition is read`, async (t) => {
+    const { audit, ticket, redrive, next, say, hold, run, store } = await startWithOneCopy(t, '1');
+    store.log.level = level;
+    const held = hold(ticket);
+    await redrive();
+    const order = await next();
+    await say(order.id, 'go', 1);
+    t.deepEqual(await order.wait('go', 'signal'), { suspended: false, value: '1' });
+    await audit.ack();
+    t.is(await run(held), answer);
+  });
+}
+
+test('a sender follows the copy that a dead letter keeps from a plain repetition', async (t) => {
+  const { audit, ticket, redrive, next, say, ask } = await startWithOneCopy(t, '1', { stable_keys: true });
+  await say(audit.id, 'go', 1);
+  await audit.ack();
+  t.is(await ask(ticket), 'signal_kept');
+  await redrive();
+  await (await next()).wait('go', 'signal');
+  t.is(await ask(ticket), 'read');
+});
+
+for (const id of [undefined, '1']) {
+  test(`a sender ${id ? 'with' : 'without'} an id ignores other values that a redriven group reads`, async (t) => {
+    const { audit, ticket, redrive, next, signal, say, ask } = await startWithOneCopy(t, id);
+    await say(audit.id, 'go', 3);
+    await redrive();
+    const order = await next();
+    await signal(order.id, 'go', '2');
+    await say(order.id, 'go', 3);
+    for (const name of ['first', 'second']) t.false((await order.suspend(any(name))).suspended);
+    t.is(await ask(ticket), 'pending');
+    await audit.ack();
+    t.is(await ask(ticket), 'message_finished');
+  });
+}
+
 test('a signal that a full group has missed does not count as read there', async (t) => {
   const { begin, next, say, watch, ask } = await start(t, { groups: ['default', 'audit'] });
   const order = await begin();

@@ -17,7 +17,7 @@ import { ENTRY_PLACES, type Entry, isTimeout, isUnread, type Signal } from './jo
 import type { Moment } from './journal_writer.js';
 import { type Journal, type Journals, Phase } from './journals.js';
 import { finishRestart } from './restarts.js';
-import { watchSignal } from './watched_signals.js';
+import { hasWatchedCopy, watchSignal } from './watched_signals.js';
 
 /** The result of a signal's command is the number of groups that did not have it, plus this if it is late. */
 export const LATE = 2 ** 20;
@@ -74,6 +74,10 @@ export function applySignal(partition: Partition, command: SignalCommand, now: C
   const { recipients, is_late } = checkSignal(partition, command, now);
   const has_queues = hasFeature(now.level, 'signal_queues');
   const has_reads = hasFeature(now.level, 'signal_reads');
+  // A repetition can reach a group that has missed the first request, whose sender may still wait for any reader.
+  const may_have_copies = recipients.length < partition.groups.size;
+  const is_watched = may_have_copies && hasFeature(now.level, 'watched_copies') && hasWatchedCopy(partition, command);
+  const marks = { id_hash: has_reads ? id_hash : 0, is_watched };
   for (const { group, signals, is_full, is_late: has_ended_wait } of recipients) {
     const workflows = partition.useControl().useWorkflows();
     const { journals } = workflows;
@@ -84,8 +88,7 @@ export function applySignal(partition: Partition, command: SignalCommand, now: C
     // Below feature level 5, a wait pauses while the cluster is down, so it can last beyond its deadline.
     const time_ms = !has_queues && is_awaited ? Math.min(now.wall_ms, wait.time_ms) : command.sent_ms || now.wall_ms;
     if (is_full && !(is_late && has_ended_wait)) addGap(journals, journal, signals, name_hash, time_ms);
-    else if (!is_late)
-      addRow(journals, journal, { name_hash, time_ms, id_hash: has_reads ? id_hash : 0 }, now.locate(command.record));
+    else if (!is_late) addRow(journals, journal, { name_hash, time_ms, ...marks }, now.locate(command.record));
     // A late signal is stored only so that the status can show it.
     else if (signals.filter((each) => each.is_late && !isTimeout(each)).length < UNREAD_SIGNALS_MAX)
       addRow(journals, journal, { name_hash, time_ms, is_late }, now.locate(command.record));
@@ -185,7 +188,8 @@ function hasPlace({ entries }: Journals, journal: Journal): boolean {
 function addRow(
   journals: Journals,
   journal: Journal,
-  fields: Pick<Signal, 'name_hash' | 'time_ms'> & Partial<Pick<Signal, 'is_late' | 'is_gap' | 'id_hash'>>,
+  fields: Pick<Signal, 'name_hash' | 'time_ms'> &
+    Partial<Pick<Signal, 'is_late' | 'is_gap' | 'id_hash' | 'is_watched'>>,
   record: RecordLocation,
 ): void {
   if (!hasPlace(journals, journal)) return;

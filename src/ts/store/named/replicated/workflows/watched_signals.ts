@@ -27,6 +27,17 @@ export function watchSignal(group: LeaseGroup, command: SignalCommand): void {
   else workflows.signal_reads.add(id, { name_hash: id_hash === 0 ? name_hash : 0, id_hash });
 }
 
+/** Whether a group has a watched signal with the id of a command. Without an id, a further copy is another value. */
+export function hasWatchedCopy({ groups }: Partition, { id, name_hash, id_hash }: SignalCommand): boolean {
+  if (id_hash === 0) return false;
+  return [...groups.values()].some((group) => {
+    const journals = group.workflows?.journals;
+    const journal = journals?.get(group, id);
+    const signals = journal && journals?.entries.signalsOf(journal, name_hash);
+    return signals?.some((each) => each.is_watched && each.id_hash === id_hash);
+  });
+}
+
 /** What has become of a watched signal. It is read as soon as one group has read it. */
 export function stateOfSignal(partition: Partition, ticket: SignalTicket): SignalState {
   const workflows = partition.control?.workflows;
