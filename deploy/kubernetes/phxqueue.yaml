@@ -84,7 +84,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: phxqueue }
       containers:
         - name: phxqueue
-          image: registry.example/phxqueue:0.7.0
+          image: registry.example/phxqueue:0.8.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
