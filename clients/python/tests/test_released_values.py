@@ -13,7 +13,7 @@ from phxqueue._workflows.errors import from_record, has_lost_class, to_record
 
 FIXTURES = {
     release: json.loads((ROOT / f"test/fixtures/release_{release}/python_values.json").read_bytes())
-    for release in ("0_6_0", "0_7_0")
+    for release in ("0_6_0", "0_7_0", "0_8_0")
 }
 
 

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { CURRENT } from '../deployment.js';
 
 /** The releases whose names are recorded, oldest first. */
-export const RELEASES = ['0.1.0', '0.2.0', '0.3.0', '0.4.0', '0.5.0', '0.6.0', '0.7.0'] as const;
+export const RELEASES = ['0.1.0', '0.2.0', '0.3.0', '0.4.0', '0.5.0', '0.6.0', '0.7.0', '0.8.0'] as const;
 
 /** The version of a release whose names are recorded. */
 export type Release = (typeof RELEASES)[number];

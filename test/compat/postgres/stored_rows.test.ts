@@ -7,7 +7,7 @@ import { assertClaims, assertInbox, assertOutbox, type Package } from './stored_
 
 const THIS_RELEASE: Package = { connect: sdk.connect, ...postgres };
 
-for (const version of ['0.4.0', '0.5.0', '0.6.0', '0.7.0'] as const) {
+for (const version of ['0.4.0', '0.5.0', '0.6.0', '0.7.0', '0.8.0'] as const) {
   for (const is_migrated of [false, true]) {
     const when = is_migrated ? 'after outbox.install' : 'without a migration';
     postgresTest(`the relay sends each row of release ${version} once, ${when}`, (t) =>

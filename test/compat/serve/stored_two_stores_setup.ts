@@ -24,6 +24,7 @@ export const RELEASES = [
   { version: '0.5.0', level: 5 },
   { version: '0.6.0', level: 6 },
   { version: '0.7.0', level: 7 },
+  { version: '0.8.0', level: 8 },
 ];
 
 /** Creates two stores that have not started, and closes them after the test. */

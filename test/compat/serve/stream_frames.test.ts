@@ -109,7 +109,13 @@ async function assertSameReplies(t: ExecutionContext, exchanges: readonly Exchan
   }
 }
 
-for (const [version, kind_count] of Object.entries({ '0.4.0': 15, '0.5.0': 19, '0.6.0': 19, '0.7.0': 19 })) {
+for (const [version, kind_count] of Object.entries({
+  '0.4.0': 15,
+  '0.5.0': 19,
+  '0.6.0': 19,
+  '0.7.0': 19,
+  '0.8.0': 19,
+})) {
   const exchanges: Exchange[] = JSON.parse(readFileSync(partsFile(version), 'utf8'));
   test(`each kind of part of release ${version} is decoded, and encoded to the same bytes`, (t) =>
     assertSameBytes(t, exchanges, kind_count));

@@ -172,6 +172,13 @@ async function versionsAndReplays({ order, id, next, signal, replay, redrive }: 
   }
 }
 
+/** Deletes a group of a queue with `stable_keys`. */
+async function deletedGroup({ run, client, settle }: World): Promise<void> {
+  await run(client.catalog.putGroup('orders', 'audit', {}));
+  await run(client.catalog.deleteGroup('orders', 'audit'));
+  await settle();
+}
+
 /** Each function needs stores of its own. */
 export const LEVEL_8_WORKFLOWS: readonly ((world: World) => Promise<void>)[] = [
   abortedParent,
@@ -183,4 +190,5 @@ export const LEVEL_8_WORKFLOWS: readonly ((world: World) => Promise<void>)[] = [
   controlsAfterPurge,
   renewedReturns,
   versionsAndReplays,
+  deletedGroup,
 ];

@@ -58,6 +58,8 @@ for (const [version, kind] of [
   ['0.6.0', 'batch'],
   ['0.7.0', 'command'],
   ['0.7.0', 'batch'],
+  ['0.8.0', 'command'],
+  ['0.8.0', 'batch'],
 ] as const) {
   const logs = readLogs(logsFile(version, kind));
 
@@ -83,6 +85,33 @@ for (const log of readLogs(logsFile('0.7.0', 'command')).filter(({ name }) => na
   });
 }
 
+const level_8_logs = readLogs(logsFile('0.8.0', 'command')).filter(({ name }) => name.startsWith('level 8'));
+
+test('a replica that restores a snapshot after each instance continues the logs of the features of level 8', (t) => {
+  t.deepEqual(
+    level_8_logs.flatMap((log) => firstDifference(log, true, 1)),
+    [],
+  );
+});
+
+test('the logs of the features of level 8 reach each section that this level adds to a snapshot', (t) => {
+  // biome-ignore format: the names share lines.
+  let missing = [
+    'first_stable_id', 'outbox_ids', 'source_verdicts', 'may_have_run', 'staying_letters', 'undo_marks', 'renewals',
+    'yielding', 'redrive_counts', 'finished_before', 'last_group_deletion', 'purged_due_times', 'last_restore', 'relays',
+  ];
+  for (const { start, values } of level_8_logs) {
+    const machine = new StoreStateMachine(1);
+    const first = prepareMachine(machine, start);
+    for (const [index, hex] of values.entries()) {
+      applyValue(machine, first + index, hex);
+      const snapshot = Buffer.concat(machine.snapshot(0));
+      missing = missing.filter((tag) => !snapshot.includes(tag));
+    }
+  }
+  t.deepEqual(missing, []);
+});
+
 /** The operations that a release's logs lack at a feature level, of those of level 4 and of `added`. */
 function missingOperations(version: string, at_level: number, added: readonly string[] = []): string[] {
   const logs = readLogs(logsFile(version, 'command'));
@@ -102,4 +131,5 @@ test('the recorded logs have the operations of jobs, workflows and moves at the 
   t.deepEqual(missingOperations('0.5.0', 5, added), []);
   t.deepEqual(missingOperations('0.6.0', 6, added), []);
   t.deepEqual(missingOperations('0.7.0', 7, [...added, 'drop_children']), []);
+  t.deepEqual(missingOperations('0.8.0', 8, [...added, 'undo', 'controls', 'end_messages', 'forced_cancel']), []);
 });

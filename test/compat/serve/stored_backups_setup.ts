@@ -1,0 +1,50 @@
+/** What stored_backups.test.ts shares with its long cases. */
+import { readFileSync } from 'node:fs';
+import type { ExecutionContext } from 'ava';
+import { like } from '../../support/like.js';
+import { receiveOne } from './level_4_states.js';
+import { keysOf, STABLE } from './level_8_states.js';
+import { type BackupContents, BODIES, backupFiles, IDENTITY_FILE, QUEUES } from './recorded_backups.js';
+import type { Api, Message } from './released_cluster.js';
+import { prepare } from './stored_two_stores_setup.js';
+
+/** The flag with which a restore reads the encrypted backups. */
+export const IDENTITY = `--identity=${IDENTITY_FILE}`;
+
+/** Reads what a release has recorded with its backups. */
+export function contentsOf(version: string): BackupContents {
+  return JSON.parse(readFileSync(backupFiles(version).contents, 'utf8'));
+}
+
+/** Leases the ready messages of a queue, and returns their bodies. */
+export async function receiveBodies(api: Api, queue: string, wait_ms = 30_000): Promise<string[]> {
+  const request = { max: 10, wait_ms, ...STABLE };
+  const { messages } = await api.call<{ messages: Message[] }>('POST', `queues/${queue}/receive`, request);
+  return messages.map(({ body = '' }) => JSON.parse(body));
+}
+
+/** Checks that the waiting workflow of a queue continues with its keys, its step and its undo. */
+export async function assertContinues(t: ExecutionContext, api: Api, queue: string, version: string): Promise<void> {
+  const { ids, keys } = contentsOf(version);
+  await api.call('POST', `queues/${queue}/messages/${ids[`${queue} charged`]}/signals/go`, {});
+  const order = await receiveOne(api, queue, STABLE);
+  t.deepEqual(keysOf(order), keys[queue]);
+  like(t, order.steps, [{ begun: ['charge'] }, { name: 'charge', value: '17' }]);
+}
+
+/** Restores both stores with some arguments, and checks that they have the messages up to the one called `newest`. */
+export async function assertRestores(
+  t: ExecutionContext,
+  version: string,
+  [backup, ...flags]: [string, ...string[]],
+  newest: (typeof BODIES)[number],
+): Promise<void> {
+  const stores = await prepare(t);
+  await stores.restore(backup, ...flags);
+  await stores.start();
+  const { api } = stores.fixture;
+  for (const queue of QUEUES) {
+    t.deepEqual(await receiveBodies(api, queue), BODIES.slice(1, BODIES.indexOf(newest) + 1));
+    await assertContinues(t, api, queue, version);
+  }
+}
