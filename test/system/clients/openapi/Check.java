@@ -98,10 +98,12 @@ public final class Check {
     show("listMessages", api.listMessages("orders", null, "in_flight", null, null, null, null, null, null, null, null, null));
     show("listMoves", api.listMoves());
     show("listQueues", api.listQueues(null, null, null));
+    show("listRelays", api.listRelays());
+    show("listRestoredWorkflows", api.listRestoredWorkflows(null, null));
     show("listSchedules", api.listSchedules("tuned", null, null));
     show("listSources", api.listSources("orders"));
     show("listStores", api.listStores());
-    show("listTenants", api.listTenants("orders", null, null, null));
+    show("listTenants", api.listTenants("orders", null, null, null, null));
     show("listWaitingSends", api.listWaitingSends("orders", null, null, null));
     show("listWorkers", api.listWorkers("orders", "default"));
     show("previewSchedule", api.previewSchedule("orders", "0 3 * * *", null, null));

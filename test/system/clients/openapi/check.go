@@ -110,6 +110,8 @@ func read(api *ClientWithResponses, id, ticket string) {
 	show("listMessages", must(api.ListMessagesWithResponse(ctx, "orders", &ListMessagesParams{State: ptr[ListMessagesParamsState]("in_flight")})).JSON200)
 	show("listMoves", must(api.ListMovesWithResponse(ctx)).JSON200)
 	show("listQueues", must(api.ListQueuesWithResponse(ctx, nil)).JSON200)
+	show("listRelays", must(api.ListRelaysWithResponse(ctx)).JSON200)
+	show("listRestoredWorkflows", must(api.ListRestoredWorkflowsWithResponse(ctx, nil)).JSON200)
 	show("listSchedules", must(api.ListSchedulesWithResponse(ctx, "tuned", nil)).JSON200)
 	show("listSources", must(api.ListSourcesWithResponse(ctx, "orders")).JSON200)
 	show("listStores", must(api.ListStoresWithResponse(ctx)).JSON200)

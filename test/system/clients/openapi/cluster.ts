@@ -97,6 +97,9 @@ export async function fillListings(call: Call): Promise<[id: string, ticket: str
   await call('POST', 'queues/slow/messages', { messages: Array(5).fill({ body: 'x'.repeat(200_000) }) });
   await call('POST', 'queues/slow/move', { stores: [2], bytes_per_s: 1_024 });
 
+  const problems = [{ queue: 'missing', code: 'queue_not_found', detail: 'the queue does not exist' }];
+  await call('PUT', 'relays/shop', { name: 'shop', state: 'blocked', problems });
+
   await call('PUT', 'queues/orders', { lease_ms: 3_600_000 });
   await until('the statistics have the queue', async () => (await call('GET', 'stats?search=orders')).matches > 0, 200);
   const post = (path: string, body: object) => call('POST', `queues/orders/${path}`, body);
