@@ -1,6 +1,6 @@
 /** Installs the Python client and the Django example outside the checkout, with each supported version of Django. */
 import { spawnSync } from 'node:child_process';
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join, resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
@@ -10,6 +10,17 @@ import { scratchFolder } from '../../../support/folders.js';
 import { Run } from '../../../support/processes.js';
 
 const INSTALL_MS_MAX = 1_200_000;
+
+/**
+ * What the tests import besides the example's requirements, in the versions of .venv. Their fixture `further_packages`
+ * adds asyncpg, psycopg2 and Alembic, and skips its tests if that asyncpg was built for another interpreter.
+ */
+const TEST_PACKAGES = readFileSync('clients/python/requirements-dev.txt', 'utf8')
+  .split('\n')
+  .filter((line) => /^(greenlet|pydantic|pytest|SQLAlchemy)==/.test(line));
+
+/** These hundreds of cases compare database libraries, and the long Python tests already run them in .venv. */
+const LEFT_OUT = ['test_claim_work_libraries.py', 'test_control_libraries.py'];
 
 /** Finds an interpreter that Django 6 supports, on the PATH or among those of pyenv. */
 function findNewerPython(): string | undefined {
@@ -29,8 +40,9 @@ async function runInstalled(t: ExecutionContext, base: string, packages: readonl
   await new Run(base, ['-m', 'venv', '--without-pip', 'venv'], { cwd }).succeeded();
   const wanted = [resolve('clients/python'), '-r', resolve('examples/django_shop/requirements.txt'), ...packages];
   const pip = ['-m', 'pip', '--python', python, 'install', '--no-compile'];
-  await new Run(PYTHON, [...pip, ...wanted, 'pytest', 'pydantic'], { cwd }).succeeded();
-  const pytest = ['-m', 'pytest', '--quiet', '-p', 'no:cacheprovider', 'tests/system/django_app'];
+  await new Run(PYTHON, [...pip, ...wanted, ...TEST_PACKAGES], { cwd }).succeeded();
+  const ignored = LEFT_OUT.map((name) => `--ignore=tests/system/django_app/long/${name}`);
+  const pytest = ['-m', 'pytest', '--quiet', '-p', 'no:cacheprovider', ...ignored, 'tests/system/django_app'];
   const env = { PHXQUEUE_TEST_SOAK: process.env['PHXQUEUE_TEST_SOAK'] };
   const { stdout } = await new Run(python, pytest, { cwd: 'clients/python', env }).succeeded();
   t.regex(stdout, /\d{3} passed/);
