@@ -202,7 +202,7 @@ export function register(program: Command): void {
       if (!options.json && !options.onlySkipped && !options.onlyPurged && !options.newKeys && reply.count > 0)
         printError(stable_keys ? STABLE_REPLAY_EFFECTS : REPLAY_EFFECTS);
       if (Date.parse(history_since) > Date.parse(since))
-        printError(`The history of ${queue} has no message from before ${history_since}.`);
+        printError(`The oldest message in the history of ${queue} is from ${history_since}.`);
       if (Date.parse(history_cut_at) >= Date.parse(since))
         printWarning(describeHistoryCut(history_cut_by, history_cut_at));
     });
