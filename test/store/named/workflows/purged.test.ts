@@ -347,6 +347,20 @@ for (const removal of ['purged', 'expired']) {
   });
 }
 
+test('a parent that was redriven and then purged stays out of a replay when its child begins such a step', async (t) => {
+  const { begin, redrive, purge, replay, next, pass, client, run } = await startOrders(t);
+  const order = await begin();
+  await order.spawn('ship', 1);
+  await order.nack({ dead: true });
+  await redrive();
+  t.is(await purge(), 1);
+  await pass(SETTLE_MS);
+  const { receipt } = await next('parts');
+  await run(client.workflows.record('parts', { receipt, begin: { name: 'reserve', action_key: 'key' } }));
+  await pass(SETTLE_MS);
+  t.is(await replay(), 0);
+});
+
 test('a parent that is back from a purge does not count as acknowledged when its child begins such a step', async (t) => {
   const { begin, purge, restore, replay, next, pass, client, run } = await startOrders(t);
   const order = await begin();

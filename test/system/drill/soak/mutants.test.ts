@@ -13,7 +13,7 @@ interface DrillMutant extends Mutant {
 }
 
 const SEEDS_MAX = 20;
-const RESUMABLE = 'store/named/replicated/leases/control/resumable.js';
+const UNHANDLED = 'store/named/replicated/leases/control/unhandled.js';
 
 const MUTANTS: readonly DrillMutant[] = [
   {
@@ -93,7 +93,7 @@ const MUTANTS: readonly DrillMutant[] = [
     changes: [
       {
         file: 'store/named/replicated/leases/control/abort.js',
-        from: 'isResumable(partition, group, id)',
+        from: 'leftUnhandled(partition, group, id)',
         to: 'false',
       },
     ],
@@ -102,13 +102,13 @@ const MUTANTS: readonly DrillMutant[] = [
   },
   {
     name: 'a purged message keeps no signal',
-    changes: [{ file: RESUMABLE, from: '|| isResumable(partition, group, id)', to: '' }],
+    changes: [{ file: UNHANDLED, from: '|| leftUnhandled(partition, group, id)', to: '' }],
     violation: /^Order purged-approving.*\n {2}missing: .*shipment/m,
     seed: 14,
   },
   {
     name: 'a dead letter keeps no signal',
-    changes: [{ file: RESUMABLE, from: 'group.dead.firstWithId(id) !== undefined || hasMoved', to: 'hasMoved' }],
+    changes: [{ file: UNHANDLED, from: 'group.dead.firstWithId(id) !== undefined || hasMoved', to: 'hasMoved' }],
     violation: /^Order undeterred.*\n {2}missing: .*shipment/m,
     seed: 1,
   },

@@ -100,6 +100,13 @@ function positionSetOf(positions: readonly number[]): PositionSet {
 /** The positions at the edges of words and pages. */
 const EDGES = [1, 2, 4].flatMap((page) => [0, 31, 32, PAGE - 1].map((bit) => page * PAGE + bit));
 
+test('the intersection of two sets of positions has their common members, and changes neither', (t) => {
+  const [first, second] = [EDGES.slice(0, 7), EDGES.slice(3)];
+  const [one, other] = [positionSetOf(first), positionSetOf(second)];
+  t.deepEqual([...one.intersection(other).from(0)], EDGES.slice(3, 7));
+  t.deepEqual([[...one.from(0)], [...other.from(0)]], [first, second]);
+});
+
 test('a set of positions behaves like a plain set, and keeps only the pages that have a member', (t) => {
   const random = new Random(1);
   const set = new PositionSet();

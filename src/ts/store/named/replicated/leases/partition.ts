@@ -49,6 +49,7 @@ import type { LogUse } from './log_use.js';
 import { type MessageRef, type MessageRun, movedRef } from './message_ref.js';
 import { MessageTable, type RecordCopy, type Relocatable, TableId } from './message_table.js';
 import { decodeOptionalParts, encodeOptionalParts, FIRST_PART_BIT, optionalPartBits } from './partition_parts.js';
+import { lastOutcomeOf } from './status.js';
 import { isUnfinished } from './unfinished.js';
 
 /** The cost in steps that each group adds to making a message ready. */
@@ -316,6 +317,12 @@ export class Partition implements MessageSource {
    */
   mayHaveRun(id: number): boolean {
     return this.control?.may_have_run.has(id) === true;
+  }
+
+  /** Whether a group that has finished a message has purged it or let it expire. */
+  isPurgedOrExpired(group: LeaseGroup, id: number): boolean {
+    const outcome = lastOutcomeOf(this, group, id);
+    return outcome === 'purged' || outcome === 'expired';
   }
 
   /** The number of delayed messages that pass a group's filter, and that it has not purged. */

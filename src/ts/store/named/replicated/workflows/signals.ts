@@ -6,7 +6,7 @@ import { JOURNAL_ENTRIES_MAX, SIGNAL_IDS_KEPT, UNREAD_SIGNALS_MAX } from '../../
 import { Verdict } from '../../../../protocol/queues/verdicts.js';
 import { checkLimit, StepKind } from '../../../../protocol/queues/workflows.js';
 import type { CommandContext } from '../leases/command.js';
-import { endNewJournal, keepsSignals } from '../leases/control/resumable.js';
+import { endNewJournal, keepsSignals } from '../leases/control/unhandled.js';
 import type { LaneGroup } from '../leases/lanes/lane_group.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
 import type { RecordLocation } from '../leases/message_ref.js';

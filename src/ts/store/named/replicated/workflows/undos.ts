@@ -258,11 +258,7 @@ export class Undos {
     const has_ended = this.#journals.get(group, id)?.phase === Phase.ended;
     // A workflow without a state of its own may have been acknowledged before this report.
     const has_failed = group.isAbortRequested(id) || group.dead.firstWithId(id) !== undefined;
-    const { purged, expired } = this.#partition.laneGroup(group.entry.group_id).outcomes.bulk;
-    const is_removed = this.#partition
-      .copiesOf(id)
-      .some(({ position }) => purged.has(position) || expired.has(position));
-    const was_acknowledged = has_ended && !has_failed && !is_removed;
+    const was_acknowledged = has_ended && !has_failed && !this.#partition.isPurgedOrExpired(group, id);
     this.save(group, journal, { ...(this.of(journal) ?? { ...NO_UNDOS, was_acknowledged }), child_had_undo: true });
     group.workflows?.child_lifecycle.reportUndo(group, id);
   }

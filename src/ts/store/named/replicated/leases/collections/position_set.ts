@@ -190,6 +190,11 @@ export class PositionSet {
     return new PositionSet().addAll(this).deleteAll(other);
   }
 
+  /** Returns a new set with the members that another one has too. */
+  intersection(other: PositionSet): PositionSet {
+    return this.without(this.without(other));
+  }
+
   clear(): void {
     this.#pages = [];
     this.count = 0;

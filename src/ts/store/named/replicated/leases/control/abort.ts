@@ -8,10 +8,10 @@ import type { Partition } from '../partition.js';
 import { statusesOf } from '../status.js';
 import { isUnfinished } from '../unfinished.js';
 import { withKnownHistory } from './lost_history.js';
-import { isResumable, resume } from './resumable.js';
 import { hasStayingLetter } from './staying_letters.js';
+import { bringBack, leftUnhandled } from './unhandled.js';
 
-/** With `spares_dead`, an abort changes no dead letter and no resumable message. */
+/** With `spares_dead`, an abort changes no dead letter and no message that has left its group unhandled. */
 type Abort = AbortCommand & { readonly spares_dead?: boolean };
 
 /** Aborts a message in a group, or in all if `group_id` is 0. Returns 1 if the abort is its first in one of them. */
@@ -27,8 +27,8 @@ function abort(partition: Partition, group_id: number, command: Abort, now: Comm
   const late_in = is_forced ? [] : selected.filter((group) => group.workflows?.undos.isTooLate(group, id));
   if (!spares_dead) for (const group of late_in) redriveForFinalStep(partition, group, id, now);
   const others = selected.filter((group) => !late_in.includes(group));
-  const resumable_in = spares_dead ? [] : others.filter((group) => isResumable(partition, group, id));
-  for (const group of resumable_in) resume(partition, group, id, now);
+  const unhandled_in = spares_dead ? [] : others.filter((group) => leftUnhandled(partition, group, id));
+  for (const group of unhandled_in) bringBack(partition, group, id, now);
   const dead_in = spares_dead ? [] : groupsWithDeadLetter(partition, id, now).filter((group) => others.includes(group));
   const is_open =
     late_in.length === 0 ? partition.isUnsettled(id) : others.some((group) => isUnfinished(partition, group, id));

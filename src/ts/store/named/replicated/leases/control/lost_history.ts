@@ -24,7 +24,7 @@ export function isLostLetter(group: LeaseGroup | undefined, id: number): boolean
 }
 
 /**
- * Marks the unfinished messages, the dead letters and the resumable messages of a partition that has gone back in time, if
+ * Marks the unfinished messages, the dead letters and the unhandled messages of a partition that has gone back in time, if
  * its queue has `stable_keys`. A message that is still not due at `restored_ms` cannot have begun.
  */
 export function markMayHaveRun(partition: Partition, restored_ms: number): void {
@@ -60,7 +60,7 @@ function skippedByAll({ shared }: Partition): Iterable<MessageRef> {
   const [first, ...others] = shared?.groups ?? [];
   if (first === undefined) return [];
   let positions = first.outcomes.bulk.skipped;
-  for (const { outcomes } of others) positions = positions.without(positions.without(outcomes.bulk.skipped));
+  for (const { outcomes } of others) positions = positions.intersection(outcomes.bulk.skipped);
   return first.refsIn(positions, 0);
 }
 

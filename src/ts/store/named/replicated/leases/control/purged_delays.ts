@@ -16,7 +16,7 @@ const REMOVE_COST = 0.5;
  * purged a message, it moves to the history. From level 8 on, a group can take its purge back in both places.
  */
 export class PurgedDelays {
-  /** When the messages that have moved to the history were due, by their positions there. It has a section of its own. */
+  /** The due time of each message that has moved to the history, by its position there. A replay restores the delay from it. */
   readonly due_times = new RowTable({ due_ms: 'time_ms' } as const);
   /** By group id: positions in the table of delayed messages. No set is empty. */
   readonly #by_group = new Map<number, PositionSet>();
@@ -141,7 +141,7 @@ export class PurgedDelays {
     const [first, ...others] = this.#by_group.values();
     if (first === undefined || this.#by_group.size < groups.size) return;
     this.#unneeded.addAll(first);
-    for (const set of others) this.#unneeded.deleteAll(new PositionSet().addAll(first).deleteAll(set));
+    for (const set of others) this.#unneeded.deleteAll(first.without(set));
   }
 
   /** Removes some of the messages that no group needs. */

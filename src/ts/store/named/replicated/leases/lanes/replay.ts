@@ -68,15 +68,14 @@ export class Replay {
     const positions = this.#replayable(position).deleteAll(this.#backlog.positions);
     positions.deleteAll(this.leftOutFrom(position, only_skipped, renewal));
     const { skipped } = this.#group.outcomes.bulk;
-    if (only_skipped) positions.deleteAll(new PositionSet().addAll(positions).deleteAll(skipped));
-    return positions;
+    return only_skipped ? positions.intersection(skipped) : positions;
   }
 
   /** The workflows that a replay leaves out, because a provider would skip the actions that their undos have reversed. */
   leftOutFrom(position: number, only_skipped: boolean, renewal: number): PositionSet {
     const marked = this.#group.undo_marks?.blocking_replay.positions;
     if (!marked?.count || only_skipped || renewal !== 0) return new PositionSet();
-    return marked.without(marked.without(this.#replayable(position)));
+    return marked.intersection(this.#replayable(position));
   }
 
   /**

@@ -20,7 +20,7 @@ export function purgedCandidates(
 ): PositionSet {
   const positions = new PositionSet().addAll(group.outcomes.bulk.purged).addAll(shared.duplicates(level));
   positions.deleteAll(group.waiting).deleteAll(group.taken);
-  return positions.deleteAll(positions.without(messages.positionsFrom(first)));
+  return positions.intersection(messages.positionsFrom(first));
 }
 
 /** Whether a group has redriven a message as this copy, has then purged it, and has not got it again since. */

@@ -1,7 +1,7 @@
 /**
- * A message is *resumable* in a group if it has left the group unhandled, and a replay can bring it back. In a queue with
- * `stable_keys`, aborts and signals still reach it. A repair would otherwise run an order that was cancelled meanwhile, or
- * leave a workflow waiting for a signal that was sent.
+ * A replay can bring back a message that has left its group unhandled. In a queue with `stable_keys`, aborts and signals
+ * therefore still reach it. A repair would otherwise run an order that was cancelled meanwhile, or leave a workflow waiting
+ * for a signal that was sent.
  */
 import { restart } from '../../workflows/restarts.js';
 import type { CommandContext } from '../command.js';
@@ -11,12 +11,10 @@ import { lastOutcomeOf } from '../status.js';
 import { isUnfinished } from '../unfinished.js';
 
 /** Whether a group has purged a message or let it expire, or every group has skipped it. */
-export function isResumable(partition: Partition, group: LaneGroup, id: number): boolean {
+export function leftUnhandled(partition: Partition, group: LaneGroup, id: number): boolean {
   if (!partition.settings.stable_keys || group.isAbortRequested(id) || isUnfinished(partition, group, id)) return false;
   if (group.dead.count > 0 && group.dead.firstWithId(id) !== undefined) return false;
-  const outcome = lastOutcomeOf(partition, group, id);
-  if (outcome === 'skipped') return isSkippedByAll(partition, id);
-  if (outcome !== 'purged' && outcome !== 'expired') return false;
+  if (!partition.isPurgedOrExpired(group, id)) return isSkippedByAll(partition, id);
   // If only a replay was discarded, the message may have had its effects.
   return !partition.copiesOf(id).some(({ position }) => group.outcomes.finished_before.has(position));
 }
@@ -25,7 +23,7 @@ export function isResumable(partition: Partition, group: LaneGroup, id: number):
 export function keepsSignals(partition: Partition, group: LaneGroup, id: number): boolean {
   if (!partition.settings.stable_keys || group.isAbortRequested(id)) return false;
   return (
-    group.dead.firstWithId(id) !== undefined || hasMoved(partition, group, id) || isResumable(partition, group, id)
+    group.dead.firstWithId(id) !== undefined || hasMoved(partition, group, id) || leftUnhandled(partition, group, id)
   );
 }
 
@@ -36,8 +34,8 @@ export function endNewJournal(partition: Partition, group: LaneGroup, id: number
   if (hasMoved(partition, group, id)) workflows?.forwarded(group, id);
 }
 
-/** Makes a resumable message unfinished again, so that an abort treats it like any other: it may have a clean-up to run. */
-export function resume(partition: Partition, group: LaneGroup, id: number, now: CommandContext): void {
+/** Returns an unhandled message to the backlog, so that an abort treats it like any other: it may have a clean-up to run. */
+export function bringBack(partition: Partition, group: LaneGroup, id: number, now: CommandContext): void {
   if (partition.useControl().purged_delays.restore(group, id)) return;
   const [first] = partition.copiesOf(id);
   if (first === undefined) return;
