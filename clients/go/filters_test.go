@@ -73,3 +73,10 @@ func TestResultWithoutDefaultWaitsUntilADelayedMessageHasItsGroup(t *testing.T) 
 		equal(t, result, name)
 	}
 }
+
+func TestAQueueWithoutGroupsHasNoResult(t *testing.T) {
+	ctx, q := newQueue(t)
+	id := must(q.Send(ctx, "a")).ID
+	is(t, q.Group("default").Delete(ctx), nil)
+	is(t, q.Result(ctx, id, nil), phxqueue.ErrGroupNotFound)
+}

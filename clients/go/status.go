@@ -113,7 +113,8 @@ func (q *Queue) takers(ctx context.Context, id string) (names []string, allEarly
 	}
 	allEarly = true
 	for _, s := range message.Groups {
-		if s.Outcome != "skipped" {
+		// A queue without groups has one status, whose group has no name.
+		if s.Group != "" && s.Outcome != "skipped" {
 			names = append(names, s.Group)
 			allEarly = allEarly && s.isEarly()
 		}

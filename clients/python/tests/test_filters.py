@@ -63,6 +63,15 @@ def test_without_default_a_result_waits_until_a_delayed_message_has_its_group(qu
     assert queue.result(sent.id) == list(statuses)[-1].result == "done"
 
 
+def test_a_queue_without_groups_has_no_result_and_no_status_to_follow(queue):
+    sent = queue.send(1)
+    queue.group().delete()
+    for call in (lambda: queue.result(sent.id), lambda: next(queue.follow(sent.id))):
+        with pytest.raises(PhxQueueError) as caught:
+            call()
+        assert caught.value.code == "group_not_found"
+
+
 def test_a_result_needs_a_group_if_several_have_what_default_has_skipped(queue):
     queue.group().update(kinds=["mail"])
     for name in "ab":

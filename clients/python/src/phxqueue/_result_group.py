@@ -53,4 +53,5 @@ def is_early(status: Json) -> bool:
 
 
 def _takers(groups: Sequence[Json]) -> list[Json]:
-    return [each for each in groups if each.get("outcome") != "skipped"]
+    # A queue without groups has one status, whose group has no name.
+    return [each for each in groups if each["group"] and each.get("outcome") != "skipped"]

@@ -15,10 +15,15 @@ interface GroupOutcome {
 /** The outcomes with which a delayed message can end in all groups before it falls due. */
 const EARLY_OUTCOMES: readonly (string | undefined)[] = ['purged', 'aborted', 'replaced'];
 
+/** The statuses of the groups that have the message. A queue without groups has one status, whose group has no name. */
+function takersAmong(groups: readonly GroupOutcome[]): GroupOutcome[] {
+  return groups.filter(({ group, outcome }) => group !== '' && outcome !== 'skipped');
+}
+
 /** Returns the group in which to wait, if there is no `default` and the message has not fallen due. */
 function groupUntilDue(groups: readonly GroupOutcome[]): string | undefined {
   if (groups.some(({ group }) => group === 'default')) return undefined;
-  const takers = groups.filter(({ outcome }) => outcome !== 'skipped');
+  const takers = takersAmong(groups);
   const is_early = takers.every(
     ({ outcome, waiting_for }) => waiting_for === 'delay' || EARLY_OUTCOMES.includes(outcome),
   );
@@ -27,7 +32,7 @@ function groupUntilDue(groups: readonly GroupOutcome[]): string | undefined {
 
 /** Returns the group to turn to, if there is one. Throws `invalid_argument` if `default` has skipped what several have. */
 function groupInsteadOfDefault(groups: readonly GroupOutcome[]): string | undefined {
-  const takers = groups.filter(({ outcome }) => outcome !== 'skipped').map(({ group }) => group);
+  const takers = takersAmong(groups).map(({ group }) => group);
   if (takers.includes('default')) return undefined;
   if (takers.length <= 1) return takers[0];
   if (!groups.some(({ group }) => group === 'default')) return undefined;

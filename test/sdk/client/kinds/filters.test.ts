@@ -162,6 +162,14 @@ test('without default, result and follow wait until a delayed message has its gr
   await failures;
 });
 
+test('in a queue without groups, result and follow fail with group_not_found', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName());
+  const { id } = await queue.send('');
+  await queue.group().delete();
+  await t.throwsAsync(queue.result(id), { code: 'group_not_found' });
+  await t.throwsAsync(queue.follow(id).next(), { code: 'group_not_found' });
+});
+
 test('result asks for a group if several have what default has skipped, and fails if none has it', async (t) => {
   const groups = [{ name: 'default', kinds: ['mail'] }, ...['a', 'b'].map((name) => ({ name, kinds: ['shared'] }))];
   const queue = await (await open(t, url)).createQueue(newName(), { groups });
