@@ -1,5 +1,5 @@
 /** The pool of `npm test` must report every way in which a file can fail. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
@@ -121,3 +121,17 @@ test.serial(
     like(t, await run(t, [text], {}, { done_titles: ['a*'] }), { titles: ['ab', 'c'], unfinished: 0, failures: [] });
   },
 );
+
+test('the compiler keeps the comments by which files ask for a way to run', (t) => {
+  // It drops the comments above an `import type`.
+  const request = /needs (?:an idle machine|the shipped programs|a process of its own)/;
+  const asks = (path: string): boolean =>
+    request.test(readFileSync(new URL(`../../../../${path}`, import.meta.url), 'utf8'));
+  const names = readdirSync(new URL('../../../../test', import.meta.url), { recursive: true, encoding: 'utf8' });
+  const asking = names.filter((name) => name.endsWith('.ts') && asks(`test/${name}`));
+  t.not(asking.length, 0);
+  t.deepEqual(
+    asking.filter((name) => !asks(`dist/test/${name.replace(/ts$/, 'js')}`)),
+    [],
+  );
+});

@@ -1,10 +1,11 @@
 /** One slow disk slows no client for long. */
-// This file needs an idle machine, because it compares latencies.
 import type { ExecutionContext } from 'ava';
 import { type Deployment, deployFiles, deployServe, testWith } from '../deployment.js';
 import { median } from '../numbers.js';
 import { assertConfirmed, nodeSender, openQueue, producerSender, type Sender, Traffic } from '../senders.js';
 import { assertHandledOnce, startWorker, workersWait } from '../workers.js';
+
+// This file needs an idle machine, because it compares latencies.
 
 const SLOW_SYNC_MS = 200;
 const RATE_PER_S = 10;

@@ -139,6 +139,12 @@ function post(
       reply.on('data', (chunk) => chunks.push(chunk)).on('error', fail);
       reply.on('end', () => resolve({ status: reply.statusCode, bytes: Buffer.concat(chunks) }));
     });
+    // A write can fail after an early refusal, when the request no longer listens to its socket.
+    sent.on('socket', (socket) => socket.off('error', ignore).on('error', ignore));
     sent.on('error', fail).end(body);
   });
+}
+
+function ignore(): void {
+  // The request has its reply, or gets the error too.
 }

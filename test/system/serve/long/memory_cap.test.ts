@@ -1,10 +1,12 @@
-/** Three nodes under the kernel's memory limit, with more large messages than they can take. It needs an idle machine. */
+/** Three nodes under the kernel's memory limit, with more large messages than they can take. */
 import type { ServeProcess } from '../../../../harness/serve_cluster.js';
 import { connect } from '../../../../src/ts/index.js';
 import { cappedLauncher, cgroupTest, peakBytes } from '../../../support/memory_cgroup.js';
 import { startCluster } from '../../../support/processes.js';
 import { TEST_TIMEOUT_MS, until } from '../../../support/waiting.js';
 import { QueueTraffic, type Shape } from './large_traffic.js';
+
+// This file needs an idle machine, because its load takes every processor.
 
 const MIB = 1024 * 1024;
 /** In each phase, the cluster confirms this much. */
