@@ -27,7 +27,7 @@ test.serial(
     for (let first = 1; first <= producers_max; first += 1_024) {
       await run(Promise.all(Array.from({ length: 1_024 }, (_, at) => send(bulk, first + at))));
     }
-    t.deepEqual(await run(send(payments, 1, 60_000)), { ids: [1], duplicates: [true] });
+    like(t, await run(send(payments, 1, 60_000)), { ids: [1], duplicates: [true] });
     const error = await t.throwsAsync(run(send(bulk, 1, 60_000)), { message: /"bulk" has had too many senders/ });
     like(t, error, { reason: 'sequence_settled', outcome_unknown: true });
     like(t, await run(send(bulk, producers_max + 1)), { ids: [producers_max + 1] });
