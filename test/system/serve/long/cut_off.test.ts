@@ -1,4 +1,7 @@
-/** What a node answers while it cannot reach the others. Peers that are paused look like a network that drops packets. */
+/**
+ * What a node answers while it cannot reach the others. Peers that are paused look like a network that drops packets.
+ * The node closes a stream soon after its first refusal, even if calls are left, so this file needs an idle machine.
+ */
 import test, { type ExecutionContext } from 'ava';
 import type { ServeProcess } from '../../../../harness/serve_cluster.js';
 import { openStream2 } from '../../../gateway/stream/fixture.js';
@@ -16,6 +19,16 @@ async function post({ url }: ServeProcess, path: string, body: object) {
   return { status: reply.status, connection: reply.headers.get('connection'), body: JSON.parse(await reply.text()) };
 }
 
+type Stream = Awaited<ReturnType<typeof openStream2>>;
+
+/** Makes a call, and rejects if the stream closes without a reply. */
+function replyTo(stream: Stream, ...call: Parameters<Stream['call']>): ReturnType<Stream['call']> {
+  const closing = stream.closed.then((code) =>
+    Promise.reject(new Error(`the stream closed with ${code} before a reply`)),
+  );
+  return Promise.race([stream.call(...call), closing]);
+}
+
 /** Starts three nodes, and on the first one a receive and a subscription for each queue. */
 async function startWaiting(t: ExecutionContext) {
   const { nodes } = await startCluster(t, { nodes: 3 });
@@ -25,7 +38,7 @@ async function startWaiting(t: ExecutionContext) {
   for (const [name, partitions] of Object.entries(QUEUES)) {
     await request([node], 'PUT', `/v1/queues/${name}`, { partitions, groups: ['http', 'stream'] });
     waits.push(post(node, `${name}/receive`, { group: 'http', wait_ms: 60_000 }));
-    waits.push(stream.call('SUBSCRIBE', name, { group: 'stream' }));
+    waits.push(replyTo(stream, 'SUBSCRIBE', name, { group: 'stream' }));
     await until('the workers wait', async () => {
       const { groups } = await request<{ groups: { workers: number }[] }>([node], 'GET', `/v1/queues/${name}`);
       return groups.every(({ workers }) => workers > 0);
@@ -40,7 +53,7 @@ test.serial('a node that is cut off refuses new and waiting calls, serves its me
   const began_ms = performance.now();
   const sends = Object.keys(QUEUES).flatMap((name) => [
     post(node, `${name}/messages`, ONE),
-    stream.call('SEND', name, ONE),
+    replyTo(stream, 'SEND', name, ONE),
   ]);
   const replies = await Promise.all([...waits, ...sends]);
   t.log(`the calls in progress ended after ${Math.round(performance.now() - began_ms)} ms`);
