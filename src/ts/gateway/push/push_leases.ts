@@ -3,6 +3,7 @@ import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import type { ReceivedMessage } from '../../store_client/queues/receiving/received_messages.js';
 import type { NackOptions, ReleaseOptions } from '../../store_client/queues/settling/settler.js';
+import { weighMessage } from '../api/encodings/json_reply.js';
 
 /** The duration of a lease. It is short and renewed, so that the messages of a gateway that dies return soon. */
 export const PUSH_LEASE_MS = 10_000;
@@ -140,8 +141,9 @@ export class PushLeases {
   }
 
   #count({ message }: PushLease, sign: 1 | -1): void {
-    this.#bytes += sign * message.body.length;
-    this.#gateway_load.bytes += sign * message.body.length;
+    const bytes = sign * weighMessage(message);
+    this.#bytes += bytes;
+    this.#gateway_load.bytes += bytes;
     this.#gateway_load.messages += sign;
   }
 }

@@ -11,6 +11,8 @@ import { CheckedRecord } from './checked_record.js';
 
 /** The most headers that are converted without a pause. */
 export const AT_ONCE_HEADERS_MAX = 10_000;
+/** The most headers that are decoded for one reply. Five bytes of a record can become about 200 bytes of objects. */
+export const REPLY_HEADERS_MAX = 100_000;
 /** The tag of `SendRequest.messages`. */
 export const MESSAGE_TAG = 2 * 8 + WireType.BYTES;
 /** The tag of `QueueMessage.headers`. */
@@ -43,6 +45,20 @@ export function encodesManyHeaders(records: readonly Uint8Array[]): boolean {
     if (count > AT_ONCE_HEADERS_MAX) return true;
   }
   return false;
+}
+
+/** The number of leading records that have at most `headers_max` headers together. Throws PhxError PROTOBUF_PARSE. */
+export function countFitting(
+  list: readonly { readonly message: Uint8Array }[],
+  headers_max = REPLY_HEADERS_MAX,
+): number {
+  if (list.reduce((sum, { message }) => sum + message.length, 0) <= HEADER_BYTES_MIN * headers_max) return list.length;
+  let count = 0;
+  for (const [at, { message }] of list.entries()) {
+    count += measureFields(message, HEADER_TAG)[0];
+    if (count > headers_max) return at;
+  }
+  return list.length;
 }
 
 /** Like `list.map(convert)`, where `convert` decodes the record in `message`. Only many headers give a promise. */

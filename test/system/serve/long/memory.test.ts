@@ -116,7 +116,7 @@ cappedTest('a node survives many large receives and listings', async (t) => {
 cappedTest('a node survives receives and listings of messages with tiny headers', async (t) => {
   const nodes = await startNodes(t);
   await fill(nodes, headerBatch(), 20);
-  await flood(t, nodes, [LIST, RECEIVE], 8, 1);
+  await flood(t, nodes, [LIST, RECEIVE], 24, 1);
 });
 
 cappedTest(

@@ -110,7 +110,8 @@ export function weigh(value: unknown): number {
   return weight;
 }
 
-function weighMessage({ body, headers, steps }: Message & Partial<Pick<ReceivedMessage, 'steps'>>): number {
+/** Like `weigh`, for a decoded message. */
+export function weighMessage({ body, headers, steps }: Message & Partial<Pick<ReceivedMessage, 'steps'>>): number {
   let weight = body.length + MESSAGE_BYTES;
   if (steps !== undefined) for (const { name, value } of steps) weight += VALUE_BYTES + name.length + value.length;
   for (const { name, value } of headers) weight += VALUE_BYTES + name.length + value.length;

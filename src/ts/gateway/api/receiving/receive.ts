@@ -98,13 +98,13 @@ export async function readMessages(
   input: ReceiveInput,
 ): Promise<readonly ReceivedMessage[]> {
   const { client, exchange } = call;
-  const leased = await readLeases(leases);
-  const messages = decompressFitting(leased);
+  const messages = decompressFitting(await readLeases(leases));
   const bytes = messages.reduce((sum, { body }) => sum + body.length + FIELD_BYTES, 0);
   exchange.delivers = { count: messages.length, bytes, has_many_headers: hasManyHeaders({ messages }) };
   releaseIfUndelivered(call, leases, input);
-  const surplus = leased.slice(messages.length).map(({ receipt }) => receipt);
-  if (surplus.length > 0) await client.leases.release(leases.target.queue.name, surplus);
+  if (messages.length < leases.reply.messages.length) {
+    await client.leases.release(leases.target.queue.name, lazyReceipts(leases)().slice(messages.length));
+  }
   // Other replies may have used up the quota meanwhile. This check saves building a reply that would be refused.
   exchange.checkReplyQuota();
   return messages;
@@ -116,16 +116,19 @@ export function releaseIfUndelivered(
   leased: LeasedMessages,
   input: ReceiveInput,
 ): void {
+  const { name } = leased.target.queue;
+  const receipts = lazyReceipts(leased);
+  const unless_repeated = Boolean(input.request_id);
+  exchange.ifUndelivered(() => client.leases.release(name, receipts(), { unless_repeated }));
+}
+
+/** The result keeps only the numbers of the leases, because a slow client may take minutes to read its reply. */
+function lazyReceipts(leased: LeasedMessages): () => string[] {
   const { target } = leased;
   const formatterAt = byPartition(leased, (index) => receiptFormatter(target.queue, target.group_id, index));
-  // The exchange keeps only these numbers, because a slow client may take minutes to read its reply.
   const ids = leased.reply.messages.map(({ id }) => id);
   const leases = leased.reply.messages.map(({ lease }) => lease);
-  const unless_repeated = Boolean(input.request_id);
-  exchange.ifUndelivered(() => {
-    const receipts = ids.map((id, at) => formatterAt(at)(id, leases[at] ?? 0));
-    return client.leases.release(target.queue.name, receipts, { unless_repeated });
-  });
+  return () => ids.map((id, at) => formatterAt(at)(id, leases[at] ?? 0));
 }
 
 /** Waits for a notice about running leases. Rejects if a receipt belongs to a group that the caller may not receive. */

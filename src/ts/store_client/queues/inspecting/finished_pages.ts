@@ -2,7 +2,7 @@
 import type { MessagesResponse, StoredMessage } from '../../../protocol/messages.js';
 import { checkArgument } from '../../../protocol/queues/errors.js';
 import { BATCH_BYTES_MAX } from '../../../protocol/queues/limits.js';
-import { mapRecords } from '../../../protocol/queues/many_headers.js';
+import { countFitting, mapRecords } from '../../../protocol/queues/many_headers.js';
 import type { GroupOfQueue } from '../catalog/catalog_client.js';
 import type { QueueConnection } from '../connection/connection.js';
 import { eachPartition } from '../connection/each_partition.js';
@@ -56,11 +56,12 @@ export async function readFinishedPage(
   );
   found.sort((one, other) => compare(one.place, other.place));
   const listed: (StoredMessage & { index: number })[] = [];
+  const most = countFitting(found.slice(0, limit).map(({ stored }) => stored));
   let bytes = 0;
   for (const [at, { stored, index, place }] of found.entries()) {
     if (end !== undefined && compare(place, end) > 0) break;
     bytes += sizeOfStored(stored);
-    if (at === limit || (at > 0 && bytes > BATCH_BYTES_MAX)) end = found[at - 1]?.place;
+    if (at === most || (at > 0 && bytes > BATCH_BYTES_MAX)) end = found[at - 1]?.place;
     else listed.push({ index, ...stored });
   }
   const messages = await mapRecords(listed, (stored) => listedMessage(queue, stored.index, stored));

@@ -1,10 +1,10 @@
 /** Lists the messages of a group in pages. A page token has the form "partition index-position". */
 
-import type { MessageDetails, QueueEntry, StoredMessage } from '../../../protocol/messages.js';
+import type { MessageDetails, MessagesResponse, QueueEntry, StoredMessage } from '../../../protocol/messages.js';
 import { checkArgument } from '../../../protocol/queues/errors.js';
 import { formatMessageId } from '../../../protocol/queues/ids.js';
 import { BATCH_BYTES_MAX, SEARCHED_BYTES_MAX } from '../../../protocol/queues/limits.js';
-import { mapRecords } from '../../../protocol/queues/many_headers.js';
+import { countFitting, mapRecords, REPLY_HEADERS_MAX } from '../../../protocol/queues/many_headers.js';
 import type { MessageOutcome, MessageState } from '../../../protocol/queues/methods.js';
 import type { GroupOfQueue } from '../catalog/catalog_client.js';
 import type { CallOptions, QueueConnection } from '../connection/connection.js';
@@ -123,9 +123,17 @@ export async function readPage(
       kind,
       without_content: options.without_content,
       after: position,
-      limit: limit - messages.length,
     };
-    const page = await connection.callPartition('ListMessages', { queue, index, group_id }, request, options);
+    const read = (most: number): Promise<MessagesResponse> =>
+      connection.callPartition('ListMessages', { queue, index, group_id }, { ...request, limit: most }, options);
+    const room = REPLY_HEADERS_MAX - headersOfPage({ messages });
+    let page = await read(limit - messages.length);
+    // Only the store knows where the next page begins, so a page with too many headers is read again.
+    for (let fitting = countFitting(page.messages, room); fitting < page.messages.length; ) {
+      if (fitting === 0) return totals.page(messages, `${index}-${position}`);
+      page = await read(fitting);
+      fitting = countFitting(page.messages, room);
+    }
     bytes += page.messages.reduce((total, stored) => total + sizeOfStored(stored), 0);
     if (messages.length > 0 && bytes > BATCH_BYTES_MAX) return totals.page(messages, `${index}-0`);
     totals.add(page);
@@ -162,6 +170,11 @@ export function statusOf(
 /** The size of the bodies and errors of a page. */
 export function sizeOfPage({ messages }: MessagePage): number {
   return messages.reduce((total, { body, details }) => total + body.length + errorsLength(details), 0);
+}
+
+/** The number of headers of a page's messages. */
+export function headersOfPage({ messages }: Pick<MessagePage, 'messages'>): number {
+  return messages.reduce((total, { headers }) => total + headers.length, 0);
 }
 
 function errorsLength(details: MessageDetails | undefined): number {

@@ -55,6 +55,16 @@ export function joinParts(first: Leased, others: readonly Leased[]): JointReply 
   return { reply, index: first.index, indexes };
 }
 
+/** Returns the messages from position `start` on, in one part for each of their partitions. */
+export function partsFrom({ reply, index, indexes }: JointReply, start: number): Pick<Leased, 'index' | 'reply'>[] {
+  const indexAt = (at: number): number => indexes?.[start + at] ?? index;
+  const rest = reply.messages.slice(start);
+  return [...new Set(rest.map((_, at) => indexAt(at)))].map((own) => ({
+    index: own,
+    reply: { ...reply, messages: rest.filter((_, at) => indexAt(at) === own) },
+  }));
+}
+
 /** Returns a function that gives `make`'s value for the partition of each message. It keeps no message in memory. */
 export function byPartition<Value>(
   { index, indexes }: JointReply,

@@ -6,7 +6,7 @@ import {
   messageIdFormatter,
   receiptFormatter,
 } from '../../../protocol/queues/ids.js';
-import { mapRecords } from '../../../protocol/queues/many_headers.js';
+import { countFitting, mapRecords } from '../../../protocol/queues/many_headers.js';
 import { readLeased, readStored, type StoredContent, type StoredIdentity } from '../../../protocol/queues/message.js';
 import type { GroupOfQueue } from '../catalog/catalog_client.js';
 import { byPartition, type JointReply } from './joint_lease.js';
@@ -68,7 +68,7 @@ export interface ReceivedMessage extends Message, StoredIdentity {
   readonly steps: readonly JournalEntry[];
 }
 
-/** Decodes leased messages. Only many headers give a promise. */
+/** Decodes as many leased messages as fit into a reply. The caller must release the rest. Only many headers give a promise. */
 export function readLeases(leases: Omit<Leases, keyof NewLeases>): ReceivedMessage[] | Promise<ReceivedMessage[]> {
   const { queue, group_id } = leases.target;
   const { messages, lease_ms } = leases.reply;
@@ -76,7 +76,7 @@ export function readLeases(leases: Omit<Leases, keyof NewLeases>): ReceivedMessa
     idOf: messageIdFormatter(queue, index),
     receiptOf: receiptFormatter(queue, group_id, index),
   }));
-  return mapRecords(messages, (each, at) => {
+  return mapRecords(messages.slice(0, countFitting(messages)), (each, at) => {
     const { idOf, receiptOf } = formattersAt(at);
     return readLeased(each, idOf(each.id), receiptOf(each.id, each.lease), lease_ms);
   });

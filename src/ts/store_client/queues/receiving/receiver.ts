@@ -16,6 +16,7 @@ import type { RpcClient } from '../../../rpc/client/client.js';
 import type { CatalogClient, GroupOfQueue } from '../catalog/catalog_client.js';
 import type { QueueConnection } from '../connection/connection.js';
 import { ChannelCalls } from './channel_calls.js';
+import { partsFrom } from './joint_lease.js';
 import { Leaser, type Request } from './leaser.js';
 import { Readiness, type Wait } from './readiness.js';
 import { acceptLeases, CONFIRMED_WAIT_MS, Receive, type ReceiveTools } from './receive.js';
@@ -61,7 +62,11 @@ export class Receiver {
     if (leases === undefined) return [];
     if (options.onLeases === undefined) leases.confirm?.();
     else options.onLeases(leases);
-    return readLeases(leases);
+    const messages = await readLeases(leases);
+    // A lease whose release fails expires, so the failure need not keep the other messages from the caller.
+    const surplus = partsFrom(leases, messages.length);
+    await Promise.allSettled(surplus.map((part) => this.#tools.leaser.release(leases.target, part, options)));
+    return messages;
   }
 
   /**

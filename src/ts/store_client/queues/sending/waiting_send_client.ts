@@ -2,7 +2,7 @@ import { decode, type QueueEntry, type QueueMessage } from '../../../protocol/me
 import { checkArgument, checkInteger } from '../../../protocol/queues/errors.js';
 import { formatMessageId, parseMessageId } from '../../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX, checkBatch } from '../../../protocol/queues/limits.js';
-import { mapRecords } from '../../../protocol/queues/many_headers.js';
+import { countFitting, mapRecords } from '../../../protocol/queues/many_headers.js';
 import type { CatalogClient } from '../catalog/catalog_client.js';
 import type { CallOptions, QueueConnection } from '../connection/connection.js';
 import { changeEachPartition } from '../connection/each_partition.js';
@@ -64,11 +64,13 @@ export class WaitingSendClient {
       const page = await this.#connection.callPartition('ListWaitingSends', { queue, index }, request, options);
       if (page.sends.length === 0) continue;
       const encoded = page.sends.map(({ record, ...rest }) => ({ message: record, ...rest }));
-      const sends = await mapRecords(encoded, ({ number: id, message, ...rest }) => ({
+      const fitting = encoded.slice(0, countFitting(encoded));
+      const sends = await mapRecords(fitting, ({ number: id, message, ...rest }) => ({
         id: ID_PREFIX + formatMessageId(queue, { index, id }),
         message: decode('QueueMessage', message),
         ...rest,
       }));
+      if (fitting.length < encoded.length) return { sends, next: `${index}-${fitting.at(-1)?.number}` };
       if (page.next !== 0) return { sends, next: `${index}-${page.next}` };
       return { sends, next: index + 1 < count ? `${index + 1}-0` : '' };
     }
