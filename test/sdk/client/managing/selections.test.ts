@@ -123,7 +123,9 @@ test('only a lenient client takes an undefined reason for all dead letters, as e
 });
 
 test('abortAll stops running and delayed messages of one group, and gives them its reason', async (t) => {
-  const queue = await (await open(t, url)).createQueue(newName(), { ...SETTINGS, groups: ['default', 'audit'] });
+  // Over HTTP, the worker would learn of the abort only when it extends its long lease.
+  const client = await open(t, url, { transport: 'stream' });
+  const queue = await client.createQueue(newName(), { ...SETTINGS, groups: ['default', 'audit'] });
   const sent = [await queue.send(1), await queue.send(2, { delayMs: 3_600_000 })];
   await new Promise<void>((resolve) =>
     queue.work(
