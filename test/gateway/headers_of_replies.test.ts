@@ -1,7 +1,8 @@
 /** A reply decodes a limited number of headers, because they take far more memory than their records. */
 import test, { type ExecutionContext } from 'ava';
 import { PushLeases } from '../../src/ts/gateway/push/push_leases.js';
-import { REPLY_HEADERS_MAX } from '../../src/ts/protocol/queues/many_headers.js';
+import { encode } from '../../src/ts/protocol/messages.js';
+import { countFitting, REPLY_HEADERS_MAX } from '../../src/ts/protocol/queues/many_headers.js';
 import { QueueClient } from '../../src/ts/store_client/queues/queue_client.js';
 import { range } from '../sdk/client/fixture.js';
 import { STORE_ID, TOPIC_ID } from '../store/requests.js';
@@ -45,6 +46,12 @@ async function checkPages(t: ExecutionContext, path: string, expected = BODIES):
   }
   t.deepEqual(bodies.sort(), expected.toSorted());
 }
+
+// The cookies of a pub's item become headers, and their number has no limit.
+test('a message that alone has too many headers gets a reply of its own', (t) => {
+  const message = encode('QueueMessage', { headers: range(REPLY_HEADERS_MAX + 1).map((at) => ({ name: `h${at}` })) });
+  t.is(countFitting([{ message }, { message }]), 1);
+});
 
 for (const partitions of [1, 3]) {
   test.serial(
@@ -98,7 +105,7 @@ test.serial('a group that pushes gets a limited number of headers, and counts th
   const client = new QueueClient({ topology: () => ({ topic_id: TOPIC_ID, stores }) });
   t.teardown(() => client.close());
   const first = await client.receive(queue, { max: 100 });
-  const second = await client.receive(queue, { max: 100 });
+  const second = await client.receive(queue, { max: 100, wait_ms: 60_000 });
   t.deepEqual([first.length, second.map(({ attempt }) => attempt)], [FITTING, [1, 1]]);
 
   const leases = new PushLeases(client, queue, { messages: 0, bytes: 0 }, () => undefined);

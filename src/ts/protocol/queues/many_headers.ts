@@ -47,16 +47,14 @@ export function encodesManyHeaders(records: readonly Uint8Array[]): boolean {
   return false;
 }
 
-/** The number of leading records that have at most `headers_max` headers together. Throws PhxError PROTOBUF_PARSE. */
-export function countFitting(
-  list: readonly { readonly message: Uint8Array }[],
-  headers_max = REPLY_HEADERS_MAX,
-): number {
-  if (list.reduce((sum, { message }) => sum + message.length, 0) <= HEADER_BYTES_MIN * headers_max) return list.length;
+/** The number of leading records whose headers fit into one reply, but at least one. Throws PhxError PROTOBUF_PARSE. */
+export function countFitting(list: readonly { readonly message: Uint8Array }[]): number {
+  const bytes = list.reduce((sum, { message }) => sum + message.length, 0);
+  if (bytes <= HEADER_BYTES_MIN * REPLY_HEADERS_MAX) return list.length;
   let count = 0;
   for (const [at, { message }] of list.entries()) {
     count += measureFields(message, HEADER_TAG)[0];
-    if (count > headers_max) return at;
+    if (count > REPLY_HEADERS_MAX) return Math.max(at, 1);
   }
   return list.length;
 }
@@ -76,8 +74,16 @@ export function mapRecords<Each extends { readonly message: Uint8Array }, Result
 
 /** Decodes the records of messages. */
 export function decodeRecords(records: readonly Uint8Array[]): QueueMessage[] | Promise<QueueMessage[]> {
+  return pickFromRecords(records, (message) => message);
+}
+
+/** Decodes the records of messages, and keeps only what `pick` returns, so that their headers can be freed at once. */
+export function pickFromRecords<Result>(
+  records: readonly Uint8Array[],
+  pick: (message: QueueMessage, at: number) => Result,
+): Result[] | Promise<Result[]> {
   const list = records.map((message) => ({ message }));
-  return mapRecords(list, ({ message }) => decode('QueueMessage', message));
+  return mapRecords(list, ({ message }, at) => pick(decode('QueueMessage', message), at));
 }
 
 /** Encodes a Send request. It copies checked records as they are, and only many decoded headers give a promise. */

@@ -1,12 +1,11 @@
 /** The routes that show messages and dead letters without leasing them, and that act on one message. */
 import { SOME_GROUP } from '../../../protocol/queues/keys.js';
 import { BATCH_BYTES_MAX, checkKey, RECEIVE_WAIT_MS_MAX } from '../../../protocol/queues/limits.js';
-import { REPLY_HEADERS_MAX } from '../../../protocol/queues/many_headers.js';
 import { LISTED_STATES, OUTCOMES } from '../../../protocol/queues/methods.js';
 import { DEFAULT_GROUP } from '../../../protocol/queues/settings.js';
 import { leaseGroups } from '../../../store_client/queues/admin/dead_letter_removal.js';
 import {
-  headersOfPage,
+  hasTooManyHeaders,
   type ListOptions,
   type MessagePage,
   type MessageStatus,
@@ -443,7 +442,7 @@ async function deadLettersOfAllGroups(
       ...filter,
     });
     bytes += sizeOfPage(page);
-    const is_full = bytes > BATCH_BYTES_MAX || headersOfPage({ messages }) + headersOfPage(page) > REPLY_HEADERS_MAX;
+    const is_full = bytes > BATCH_BYTES_MAX || hasTooManyHeaders([...messages, ...page.messages]);
     if (messages.length > 0 && is_full) return totals.page(messages, `${group}~`);
     totals.add(page);
     messages.push(...page.messages);

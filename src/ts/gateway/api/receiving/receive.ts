@@ -103,7 +103,10 @@ export async function readMessages(
   exchange.delivers = { count: messages.length, bytes, has_many_headers: hasManyHeaders({ messages }) };
   releaseIfUndelivered(call, leases, input);
   if (messages.length < leases.reply.messages.length) {
-    await client.leases.release(leases.target.queue.name, lazyReceipts(leases)().slice(messages.length));
+    // A repetition may have ordered the partitions differently, and delivered what is surplus here.
+    const unless_repeated = Boolean(input.request_id) && input.repeated === false;
+    const surplus = lazyReceipts(leases)().slice(messages.length);
+    await client.leases.release(leases.target.queue.name, surplus, { unless_repeated });
   }
   // Other replies may have used up the quota meanwhile. This check saves building a reply that would be refused.
   exchange.checkReplyQuota();
@@ -122,7 +125,7 @@ export function releaseIfUndelivered(
   exchange.ifUndelivered(() => client.leases.release(name, receipts(), { unless_repeated }));
 }
 
-/** The result keeps only the numbers of the leases, because a slow client may take minutes to read its reply. */
+/** Returns a function that makes the receipts. It keeps no message in memory, because a slow client may read for minutes. */
 function lazyReceipts(leased: LeasedMessages): () => string[] {
   const { target } = leased;
   const formatterAt = byPartition(leased, (index) => receiptFormatter(target.queue, target.group_id, index));

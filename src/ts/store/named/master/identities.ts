@@ -27,7 +27,7 @@ import {
 } from '../../../protocol/messages.js';
 import { formatMessageId } from '../../../protocol/queues/ids.js';
 import { BATCH_BYTES_MAX } from '../../../protocol/queues/limits.js';
-import { decodeRecords } from '../../../protocol/queues/many_headers.js';
+import { pickFromRecords } from '../../../protocol/queues/many_headers.js';
 import type { StoredIdentity } from '../../../protocol/queues/message.js';
 import type { RecordReader } from '../record_reader.js';
 import type { MessageRef } from '../replicated/leases/message_ref.js';
@@ -138,11 +138,11 @@ export async function withFollowUpIds(
   const roots = new Map<number, Root>();
   while (refs.length > 0) {
     const part = refs.splice(0, firstRefs(refs, refs.length, BATCH_BYTES_MAX).length);
-    const records = await reader.read(partition.queue_id, part).then(decodeRecords);
-    for (const [at, record] of records.entries()) {
+    const found = await pickFromRecords(await reader.read(partition.queue_id, part), (record, at) => {
       const id = part[at]?.id ?? 0;
-      roots.set(id, rootOf(partition, id, record, states.get(id)?.renewal ?? 0));
-    }
+      return { id, root: rootOf(partition, id, record, states.get(id)?.renewal ?? 0) };
+    });
+    for (const { id, root } of found) roots.set(id, root);
   }
   return all.map(({ id, sends }) =>
     sends.map((send, index) => {

@@ -126,18 +126,15 @@ export async function readPage(
     };
     const read = (most: number): Promise<MessagesResponse> =>
       connection.callPartition('ListMessages', { queue, index, group_id }, { ...request, limit: most }, options);
-    const room = REPLY_HEADERS_MAX - headersOfPage({ messages });
     let page = await read(limit - messages.length);
     // Only the store knows where the next page begins, so a page with too many headers is read again.
-    for (let fitting = countFitting(page.messages, room); fitting < page.messages.length; ) {
-      if (fitting === 0) return totals.page(messages, `${index}-${position}`);
-      page = await read(fitting);
-      fitting = countFitting(page.messages, room);
-    }
+    while (countFitting(page.messages) < page.messages.length) page = await read(countFitting(page.messages));
     bytes += page.messages.reduce((total, stored) => total + sizeOfStored(stored), 0);
     if (messages.length > 0 && bytes > BATCH_BYTES_MAX) return totals.page(messages, `${index}-0`);
+    const listed = await mapRecords(page.messages, (stored) => listedMessage(queue, index, stored));
+    if (messages.length > 0 && hasTooManyHeaders([...messages, ...listed])) return totals.page(messages, `${index}-0`);
     totals.add(page);
-    messages.push(...(await mapRecords(page.messages, (stored) => listedMessage(queue, index, stored))));
+    messages.push(...listed);
     if (page.next !== 0) return totals.page(messages, `${index}-${page.next}`);
   }
   return totals.page(messages, '');
@@ -172,9 +169,9 @@ export function sizeOfPage({ messages }: MessagePage): number {
   return messages.reduce((total, { body, details }) => total + body.length + errorsLength(details), 0);
 }
 
-/** The number of headers of a page's messages. */
-export function headersOfPage({ messages }: Pick<MessagePage, 'messages'>): number {
-  return messages.reduce((total, { headers }) => total + headers.length, 0);
+/** Whether messages have more headers than one page may have. */
+export function hasTooManyHeaders(messages: readonly Message[]): boolean {
+  return messages.reduce((total, { headers }) => total + headers.length, 0) > REPLY_HEADERS_MAX;
 }
 
 function errorsLength(details: MessageDetails | undefined): number {

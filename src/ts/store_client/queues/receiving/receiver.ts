@@ -63,9 +63,10 @@ export class Receiver {
     if (options.onLeases === undefined) leases.confirm?.();
     else options.onLeases(leases);
     const messages = await readLeases(leases);
-    // A lease whose release fails expires, so the failure need not keep the other messages from the caller.
-    const surplus = partsFrom(leases, messages.length);
-    await Promise.allSettled(surplus.map((part) => this.#tools.leaser.release(leases.target, part, options)));
+    // The caller's leases must not run out while a release waits for a master. A lease whose release fails expires.
+    for (const surplus of partsFrom(leases, messages.length)) {
+      this.#tools.leaser.release(leases.target, surplus, options).catch(() => undefined);
+    }
     return messages;
   }
 
@@ -133,9 +134,8 @@ export class Receiver {
 }
 
 /**
- * Whether the gateway or the master may release a receive's leases by themselves. They do so with the parts of a joint
- * lease that do not fit into one reply, and with unconfirmed leases. A push, which has a `push_revision` above 0, forbids
- * that, because it could change the `webhook-id` of a pushed message. So it uses neither joint leases nor confirmations.
+ * Whether a receive may use joint leases and confirmations, with which the gateway or the master releases leases by itself.
+ * A push, which has a `push_revision` above 0, uses neither, because they could change the `webhook-id` of a pushed message.
  */
 function mayRelease({ push_revision = 0 }: ReceiveOptions): boolean {
   return push_revision === 0;

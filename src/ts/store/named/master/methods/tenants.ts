@@ -11,7 +11,7 @@ import type {
 } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX, checkKey, PRIORITY_MAX } from '../../../../protocol/queues/limits.js';
-import { decodeRecords } from '../../../../protocol/queues/many_headers.js';
+import { pickFromRecords } from '../../../../protocol/queues/many_headers.js';
 import { compareTenants } from '../../../../protocol/queues/methods.js';
 import { checkMayEndAll } from '../../../../protocol/queues/settings.js';
 import type { QueueContext } from '../../context.js';
@@ -51,8 +51,8 @@ export async function listTenants(
       return ref === undefined ? [] : [{ counts, ref }];
     });
     const refs = named.map(({ ref }) => ref);
-    const messages = await reader.read(target.queue_id, refs).then(decodeRecords);
-    for (const [at, { counts }] of named.entries()) tenants.push({ name: messages[at]?.tenant ?? '', ...counts });
+    const names = await pickFromRecords(await reader.read(target.queue_id, refs), ({ tenant }) => tenant);
+    for (const [at, { counts }] of named.entries()) tenants.push({ name: names[at] ?? '', ...counts });
   }
   return { tenants, has_more: found.length > limit };
 }

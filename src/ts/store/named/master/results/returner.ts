@@ -15,7 +15,7 @@ import type {
 import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import { parseMessageId } from '../../../../protocol/queues/ids.js';
 import { BATCH_BYTES_MAX, checkBatch, checkKey } from '../../../../protocol/queues/limits.js';
-import { decodeRecords, hasManyHeaders } from '../../../../protocol/queues/many_headers.js';
+import { hasManyHeaders, pickFromRecords } from '../../../../protocol/queues/many_headers.js';
 import { forwardedCopy } from '../../../../protocol/queues/message.js';
 import { checkRenewable } from '../../../../protocol/queues/new_keys.js';
 import { previousOrigin } from '../../../../protocol/queues/origins.js';
@@ -91,8 +91,8 @@ function searchOrigins(
     const count_max = context.limits.returned_messages_max;
     const [candidates, end] = await findMatches(context, readers, partition, request, { lists, before, count_max });
     const refs = firstRefs(candidates, count_max, BATCH_BYTES_MAX);
-    const messages = await readers.reader.read(target.queue_id, refs).then(decodeRecords);
-    const take = refs.flatMap(({ id }, at) => (matches(messages[at]?.origin) ? id : []));
+    const origins = await pickFromRecords(await readers.reader.read(target.queue_id, refs), ({ origin }) => origin);
+    const take = refs.flatMap(({ id }, at) => (matches(origins[at]) ? id : []));
     return {
       next: candidates[refs.length]?.position ?? end,
       count: () => countReturnable(context, partition, take),
