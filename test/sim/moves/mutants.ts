@@ -67,7 +67,7 @@ const OF_RESTORES: readonly Bug[] = [
   ['a restored catalog confirms at once', `${MASTER}service.js`, '!directory.catalog.moves.is_restored', 'true',
     /a restored catalog confirms nothing/],
   ['an outdated copy keeps serving', 'store/named/master/background/reconciler.js', "{ step: 'suspend' }", 'undefined',
-    /serves no outdated copy/],
+    /an operator can confirm a restored catalog/],
   ['a revived partition counts as missing', 'store/named/master/catalog/reconciliation.js', 'open[each.index] === undefined', 'false',
     /brings back a queue/],
   ['a recovery forgets the placements', 'restore/queue_survey.js', 'listed?.moved ?? []', '[]',
