@@ -119,7 +119,7 @@ export class QueueTraffic {
     if (status === 200)
       return is_json ? JSON.parse(bytes.toString()) : (SCHEMA.lookupType(REPLY_TYPES[route]).decode(bytes) as Reply);
     if (status === 429) this.refused += 1;
-    if (status !== undefined && !TEMPORARY.includes(status)) this.faults.push(`${route}: ${status} ${bytes}`);
+    if (status !== undefined && !TEMPORARY.includes(status)) this.faults.push(`${status} from ${url}: ${bytes}`);
     await delay(PAUSE_MS);
     return {};
   }

@@ -11,6 +11,8 @@ import { QueueTraffic, type Shape } from './large_traffic.js';
 const MIB = 1024 * 1024;
 /** In each phase, the cluster confirms this much. */
 const PHASE_BYTES = 200 * MIB;
+/** A phase awaits this much at a time, because nodes of 256 MiB confirm just 1 to 3 MiB a second on two cores. */
+const STEP_BYTES = 50 * MIB;
 const BATCHES = { body_bytes: 64 * 1024, batch: { send: 100, receive: 100 }, senders: 15, workers: 15 };
 const BODIES = { body_bytes: MIB, batch: { send: 1, receive: 10 }, senders: 50, workers: 15 };
 const LARGE: readonly Shape[] = [
@@ -30,7 +32,7 @@ const SMALL: Shape = {
 
 for (const mib of [256, 512, 1_024]) {
   cgroupTest(`three nodes of ${mib} MiB survive large sends and receives, and lose no message`, async (t) => {
-    t.timeout(5 * TEST_TIMEOUT_MS);
+    t.timeout(10 * TEST_TIMEOUT_MS);
     const cluster = await startCluster(t, {
       nodes: 3,
       args: ['--memory', `${mib}MiB`],
@@ -49,19 +51,22 @@ for (const mib of [256, 512, 1_024]) {
       for (const each of all) each.close();
     });
     const peaks = (): number[] => cluster.nodes.map(({ pid }) => Math.ceil(peakBytes(pid) / MIB));
-    const survive = async (what: string, isDone: () => boolean | Promise<boolean>): Promise<void> => {
-      await until(what, () => {
+    const survive = (what: string, isDone: () => boolean | Promise<boolean>): Promise<void> =>
+      until(what, () => {
         const dead = cluster.nodes.find(({ running }) => !running);
         if (dead !== undefined) throw new Error(`the node ${dead.url} died before ${what}`);
         return isDone();
       });
-      t.log(`${what}: peaks of ${peaks().join(', ')} MiB`);
-    };
+    const logPeaks = (what: string): void => t.log(`${what}: peaks of ${peaks().join(', ')} MiB`);
     const confirmedBytes = (): number =>
       large.reduce((sum, { confirmed, shape }) => sum + confirmed * shape.body_bytes, 0);
-    const runPhase = (what: string): Promise<void> => {
-      const [bytes, small_count] = [confirmedBytes() + PHASE_BYTES, small.received.size + 5];
-      return survive(what, () => confirmedBytes() >= bytes && small.received.size >= small_count);
+    const runPhase = async (what: string): Promise<void> => {
+      const [start_bytes, small_count] = [confirmedBytes(), small.received.size + 5];
+      for (let bytes = STEP_BYTES; bytes <= PHASE_BYTES; bytes += STEP_BYTES) {
+        await survive(what, () => confirmedBytes() >= start_bytes + bytes);
+      }
+      await survive('the small queue has delivered', () => small.received.size >= small_count);
+      logPeaks(what);
     };
 
     for (const each of all) each.startSenders();
@@ -72,6 +77,9 @@ for (const mib of [256, 512, 1_024]) {
 
     const stopped = cluster.node(2);
     serving = cluster.nodes.slice(0, 2);
+    // These clients have no timeout, so a request to the stopped node would hold up the small queue's one sender or worker.
+    const [sent, received] = [small.confirmed, small.received.size];
+    await survive('the small queue has left one node', () => small.confirmed > sent && small.received.size > received);
     stopped.signal('SIGSTOP');
     await runPhase('a stopped node has fallen behind');
     stopped.signal('SIGCONT');
@@ -83,10 +91,15 @@ for (const mib of [256, 512, 1_024]) {
       async () => (await fetch(`${stopped.url}/readyz`).catch(() => undefined))?.ok === true,
     );
     await survive('every confirmed message has arrived', () => all.every(({ missing }) => missing.length === 0));
+    logPeaks('every confirmed message has arrived');
 
+    // A node times out a request that it reads too late, and tells the client to retry. The stopped node may do so, and
+    // so may any node of 256 MiB, which collects garbage so often that a large upload can take a minute.
+    const timeout = mib > 256 ? `408 from ${stopped.url}/` : '408 from ';
+    const isUnexpected = (fault: string): boolean => !fault.startsWith(timeout);
     for (const { shape, confirmed, faults } of all) {
       t.true(confirmed > 0, `${shape.queue} has taken messages`);
-      t.deepEqual(faults, []);
+      t.deepEqual(faults.filter(isUnexpected), []);
     }
     t.is(small.refused, 0);
     // Resident memory includes the program's files, which the kernel can drop. At 256 MiB, that puts it above the limit.
