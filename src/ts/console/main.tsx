@@ -6,12 +6,12 @@ import { type JSX, render } from 'preact';
 import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
 import type { Identity } from './api_types.js';
 import { closeDialog, DialogHost } from './components/dialog.js';
-import { Empty, Loaded, Toast } from './components/feedback.js';
+import { Empty, Loaded, Notice, Toast } from './components/feedback.js';
 import { PageTitle, Tabs } from './components/layout.js';
 import { escapeAllText } from './escaping.js';
 import { useGet } from './resource.js';
 import { linkTo, place } from './router.js';
-import { may, session, signIn, signOut, storedSecret } from './session.js';
+import { isStatusOnly, may, session, signIn, signOut, storedSecret } from './session.js';
 import { useShared } from './shared_state.js';
 import { returnFromProvider } from './single_sign_on.js';
 import { ClusterView } from './views/cluster.js';
@@ -55,6 +55,7 @@ function App(): JSX.Element {
         {current.state === 'unknown' && <Connecting />}
         {current.state === 'signing_in' && <Loaded resource={{}}>{() => null}</Loaded>}
         {current.state === 'signed_out' && <SignIn reason={current.reason} />}
+        {isStatusOnly() && <StatusOnly />}
         {current.state === 'signed_in' && <View segments={segments} />}
       </main>
       <DialogHost />
@@ -85,6 +86,19 @@ function Connecting(): JSX.Element {
     if (identity.data !== undefined) signIn(identity.data, null);
   }, [identity.data]);
   return <Loaded resource={identity}>{() => null}</Loaded>;
+}
+
+/** Asks for the user's rights until the node can check keys again. */
+function StatusOnly(): JSX.Element {
+  const { data } = useGet<Identity>('whoami');
+  useEffect(() => {
+    if (data !== undefined && !data.status_only) signIn(data, null);
+  }, [data]);
+  return (
+    <Notice tone="warning">
+      This node cannot check your rights at the moment, so the console shows only the cluster's status.
+    </Notice>
+  );
 }
 
 function View({ segments }: { readonly segments: readonly string[] }): JSX.Element {

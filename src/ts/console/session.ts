@@ -41,7 +41,7 @@ export function storeTokens({ token, renewal }: KeptTokens): void {
 
 /** Starts a session. A key counts as a token without a renewal. Null keeps what is stored. */
 export function signIn(identity: Identity, tokens: KeptTokens | null): void {
-  if (tokens !== null && identity.key !== null) storeTokens(tokens);
+  if (tokens !== null && identity.keys_enabled) storeTokens(tokens);
   noteClusterTime(Date.parse(identity.time));
   session.set({ state: 'signed_in', ...identity });
 }
@@ -51,6 +51,11 @@ export function signOut(reason?: string): void {
   sessionStorage.removeItem(STORAGE_NAME);
   sessionStorage.removeItem(RENEWAL_STORAGE_NAME);
   session.set({ state: 'signed_out', ...(reason !== undefined && { reason }) });
+}
+
+/** Whether the node could not check the key, and so allows only the cluster's status. */
+export function isStatusOnly(): boolean {
+  return session.value.state === 'signed_in' && session.value.status_only === true;
 }
 
 /** The grants of the current key. */

@@ -93,16 +93,20 @@ test.serial(
     const { reply } = await startPoll(api, ADMIN, 'a');
     await api.store.haltAll();
     api.clock.ahead_ms = KEYS_STALE_MS;
-    const paths = ['/v1/whoami', '/v1/queues', '/v1/stats', '/readyz'];
+    const paths = ['/v1/keys', '/v1/queues', '/v1/stats', '/readyz'];
     const replies = await Promise.all([reply, ...paths.map((path) => api.call(ADMIN, `GET ${path}`))]);
     t.deepEqual(new Set(replies.map(({ status }) => status)), new Set([503]));
     t.is((await api.call(null, 'GET /healthz')).status, 200);
     like(t, await api.call(ADMIN, 'GET /v1/cluster'), { status: 200, body: { health: { status: 'unavailable' } } });
+    const identity = await api.admin('GET /v1/whoami');
+    like(t, identity, { keys_enabled: true, status_only: true, key: null });
+    t.deepEqual(identity.grants, [{ right: 'monitor', queues: '*' }]);
+    t.is((await api.call(null, 'GET /v1/whoami')).status, 503);
     t.regex((await api.call(ADMIN, 'GET /metrics')).text, /^phxqueue_api_requests_total/m);
     await until('the log line', () => api.lines.some((line) => line.includes('cannot refresh the API keys')));
 
     await api.store.startAll();
-    await until('the keys are fresh', async () => (await api.call(ADMIN, 'GET /v1/whoami')).status === 200);
+    await until('the keys are fresh', async () => (await api.admin('GET /v1/whoami')).key !== null);
     t.is((await api.call(null, 'GET /v1/whoami')).status, 401);
   },
 );

@@ -30,7 +30,7 @@ const UNKNOWN_KEY = 'this cluster does not know the API key';
  * The routes that an operator needs in an outage. A key that was revoked behind a partition learns from them only the
  * state of the nodes, and the names and counts of the queues that it could monitor before.
  */
-const STATUS_ROUTES: ReadonlySet<string> = new Set(['getCluster', 'listMembers', 'listStores', 'getMetrics']);
+const STATUS_ROUTES: ReadonlySet<string> = new Set(['whoami', 'getCluster', 'listMembers', 'listStores', 'getMetrics']);
 /** The routes that refuse a person, because they give access that would outlast the person's own. */
 const KEY_ONLY_ROUTES: ReadonlyMap<string, string> = new Map([
   ['createKey', 'create an API key'],

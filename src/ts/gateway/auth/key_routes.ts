@@ -84,12 +84,18 @@ const Identity = Type.Object({
   // A person has the grants of several keys.
   grants: Type.Array(Grants.items, { minItems: 1 }),
   person: Type.Optional(Person),
+  status_only: Type.Optional(
+    Type.Boolean({
+      description:
+        "Set while the node cannot check keys. The caller may then read only the cluster's status, and `key` is null.",
+    }),
+  ),
   time: Type.String({ format: 'date-time', description: "The cluster's time." }),
 });
 
 /** An API key, without its secret. */
 export type Key = Static<typeof Key>;
-/** The reply of `GET /v1/whoami`. The key is null while keys are off. */
+/** The reply of `GET /v1/whoami`. The key is null while keys are off, or cannot be checked. */
 export type Identity = Static<typeof Identity>;
 
 /** Builds the routes. */
@@ -103,11 +109,12 @@ export function keyRoutes({ cache, connection, clock }: ClusterKeys): Route[] {
       access: { right: 'any', on_queue: false },
       replies: { 200: Identity },
       handle(call) {
-        const { keys, grants, token } = callerOf(call);
+        const { keys, grants, token, was_monitor } = callerOf(call);
         const key = keys[0] ?? null;
         const now_ms = clock.now_ms();
         return {
-          keys_enabled: key !== null,
+          keys_enabled: key !== null || was_monitor,
+          ...(was_monitor && { status_only: true }),
           key: key && keyJson(key, now_ms),
           grants: grants.map(grantTerms),
           ...(token && {
