@@ -3,17 +3,20 @@ import { join } from 'node:path';
 import type { Manifest } from '../backup/format.js';
 import { keyOfGroup, type Mark } from '../backup/mark.js';
 import { BackupReader, type Progress } from '../backup/reader.js';
-import { candidatesFor, checkChoice, checkComplete, type Wanted } from '../backup/series/choose.js';
-import { listSeries, type MarkObject, type Series } from '../backup/series/listing.js';
+import { type Candidate, candidatesFor, checkChoice, checkComplete, type Wanted } from '../backup/series/choose.js';
+import { bytesOf, listSeries, type MarkObject, type Series } from '../backup/series/listing.js';
 import { formatTime } from '../backup/series/names.js';
 import { type Archive, DamagedObject } from '../backup/series/objects.js';
 import { SeriesReader } from '../backup/series/reader.js';
 import { type EarlierTime, newestIntact } from '../backup/series/verify.js';
 import { assert, PhxError } from '../errors.js';
 import { imagesOf, isNeeded, type Restored, type StoreChoice, targetFor } from './from_backup.js';
-import { checkEmpty, discardUnfinished, type GroupImage, SPOOL_FILE, writeNewFolder } from './new_folder.js';
-import type { Target } from './target.js';
-import { ValueSpool } from './value_spool.js';
+import { checkEmpty, discardUnfinished, type GroupImage, inspectImages, SPOOL_FILE, writeNewFolder } from './new_folder.js';
+import { newClusterId, serveTarget, type Target } from './target.js';
+import { MemorySpool, type Spool, ValueSpool } from './value_spool.js';
+
+/** A larger series is taken to have data, without being read. An idle cluster stores less in a week. */
+const EMPTY_SERIES_BYTES_MAX = 16 * 1024 * 1024;
 
 /** The outcome of a restore from a series. The manifest's `began_at` is the time of the mark. */
 export interface RestoredSeries extends Restored {
@@ -56,7 +59,7 @@ async function withMark<Result>(
   work: (series: Series, mark: MarkObject) => Promise<Result>,
 ): Promise<Result> {
   const candidates = await candidatesFor(archive.destination, wanted, (progress) => onProgress?.('listed', progress));
-  checkChoice(candidates, wanted);
+  await checkChoice(candidates, wanted, (candidate) => isEmpty(archive, candidate));
   const [{ name, mark }] = candidates;
   const series = await listSeries(archive.destination, name);
   try {
@@ -74,6 +77,22 @@ async function withMark<Result>(
       onProgress?.('verified', progress),
     );
     throw new PhxError('LOG_CORRUPT', `${error.message}. ${remedyOf(intact)}`, { cause: error });
+  }
+}
+
+/** Whether a mark has no queue and no message. It replays the mark in memory. A mark that cannot be read may have data. */
+async function isEmpty(archive: Archive, { name, mark }: Candidate): Promise<boolean> {
+  const series = await listSeries(archive.destination, name);
+  if (series.missing !== null || bytesOf([...series.base, ...series.log]) > EMPTY_SERIES_BYTES_MAX) return false;
+  try {
+    const reader = new SeriesReader(archive, series, mark);
+    const base = await reader.manifest();
+    const target = targetFor(base, serveTarget({ data: 'unused', cluster_id: newClusterId(), peers: [], self: null }));
+    const { counts } = await inspectImages(target, imagesThrough(reader, base, target, async () => new MemorySpool()));
+    return Object.values(counts).every((count) => count === 0);
+  } catch (error) {
+    if (error instanceof PhxError && !error.retryable) return false;
+    throw error;
   }
 }
 
@@ -102,7 +121,8 @@ async function restoreMark(
   const base = await reader.manifest();
   const target = targetFor(base, given);
   try {
-    const images = imagesThrough(reader, base, target, (applied) => report({ applied }));
+    const createSpool = (): Promise<Spool> => ValueSpool.create(join(target.data_dir, SPOOL_FILE));
+    const images = imagesThrough(reader, base, target, createSpool, (applied) => report({ applied }));
     const summary = await writeNewFolder(target, images);
     return { series: series.name.id, manifest: { ...base, began_at: formatTime(mark.times.began_ms) }, ...summary };
   } catch (error) {
@@ -116,10 +136,11 @@ async function* imagesThrough(
   reader: SeriesReader,
   base: Manifest,
   target: Target & StoreChoice,
-  onApplied: (fraction: number) => void,
+  createSpool: () => Promise<Spool>,
+  onApplied?: (fraction: number) => void,
 ): AsyncGenerator<GroupImage> {
   const needed = new Set(base.groups.filter((entry) => isNeeded(entry, target)).map(keyOfGroup));
-  const spool = await ValueSpool.create(join(target.data_dir, SPOOL_FILE));
+  const spool = await createSpool();
   try {
     let last_mark: Mark | null = null;
     for await (const { pages, mark } of reader.log(base)) {

@@ -7,6 +7,10 @@ import { decodeValues } from '../protocol/backup.js';
 
 /** The pages of one Paxos group are collected up to this size, and then written together. */
 const CHUNK_BYTES = 512 * 1024;
+const MEMORY_BYTES_MAX = 32 * 1024 * 1024;
+
+/** Sorts the values of a series by Paxos group. */
+export type Spool = Pick<ValueSpool, 'add' | 'values' | 'close'>;
 
 interface SpooledGroup {
   readonly chunks: { readonly offset: number; readonly bytes: number }[];
@@ -83,4 +87,23 @@ export class ValueSpool {
     this.#groups.set(keyOfGroup(id), group);
     return group;
   }
+}
+
+/** A spool for a few values, which needs no folder. */
+export class MemorySpool implements Spool {
+  readonly #pages: Page[] = [];
+  #bytes = 0;
+
+  /** Rejects with PhxError CONFIG once the values are too large. */
+  async add(page: Page): Promise<void> {
+    this.#bytes += page.values.length;
+    if (this.#bytes > MEMORY_BYTES_MAX) throw new PhxError('CONFIG', 'the values are too large to keep in memory');
+    this.#pages.push({ ...page, values: Buffer.from(page.values) });
+  }
+
+  async *values(id: GroupId): AsyncGenerator<Uint8Array> {
+    for (const page of this.#pages) if (keyOfGroup(page) === keyOfGroup(id)) yield* decodeValues(page.values);
+  }
+
+  async close(): Promise<void> {}
 }

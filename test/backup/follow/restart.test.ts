@@ -2,6 +2,8 @@
 import { generateIdentity, identityToRecipient } from 'age-encryption';
 import test, { type ExecutionContext } from 'ava';
 import { decrypterFor } from '../../../src/ts/backup/age.js';
+import { candidatesFor } from '../../../src/ts/backup/series/choose.js';
+import { Pruner } from '../../../src/ts/backup/series/prune.js';
 import { listSeries, listSeriesNames } from '../../../src/ts/backup/series/listing.js';
 import { verifyAll } from '../../../src/ts/backup/series/verify.js';
 import { findMark } from '../../../src/ts/restore/from_series.js';
@@ -212,4 +214,32 @@ test('bounds the series on one base', async (t) => {
     [1, 2, 3, 1],
   );
   await follow(t, { ...setup, limits: { lineage_due: 2 } }).untilBases(1);
+});
+
+test('lists each origin once at a start and for a restore, and verifies its objects once', async (t) => {
+  const setup = world();
+  const { destination } = setup;
+  for (let run = 0; run < 4; run += 1) await runOnce(t, setup);
+  const calls: string[] = [];
+  destination.before = (method, key) => calls.push(`${method} ${key}`);
+  const count = (call: string): number => calls.splice(0).filter((each) => each === call).length;
+  await assertIntact(t, destination, 4);
+  t.is(calls.filter((each) => each.startsWith('list')).length, 4);
+  t.is(count(`get ${destination.keys('/base')[0]}`), 1);
+  const listing = `list ${destination.series[0]}`;
+  await candidatesFor(destination, {});
+  t.is(count(listing), 1);
+  await new Pruner(destination, DAY_MS).prune(setup.cluster.now_ms, []);
+  t.is(count(listing), 1);
+
+  // The writer's first mark ends the search for the series to continue.
+  const { cluster } = setup;
+  const mark = cluster.mark.bind(cluster);
+  let at_start: number | undefined;
+  cluster.mark = (request) => {
+    if (request.pin !== undefined) at_start ??= count(listing);
+    return mark(request);
+  };
+  await runOnce(t, setup);
+  t.is(at_start, 1);
 });

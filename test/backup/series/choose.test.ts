@@ -2,6 +2,7 @@
 import test from 'ava';
 import { candidatesFor, checkChoice, checkComplete } from '../../../src/ts/backup/series/choose.js';
 import { listSeries } from '../../../src/ts/backup/series/listing.js';
+import { Pruner } from '../../../src/ts/backup/series/prune.js';
 import { newClusterId } from '../../../src/ts/restore/target.js';
 import { initialList } from '../../../src/ts/serve/changes.js';
 import { addSeries, MemoryDestination, nameOf, START_MS, second } from './fixture.js';
@@ -10,7 +11,7 @@ import { addSeries, MemoryDestination, nameOf, START_MS, second } from './fixtur
 async function choose(destination: MemoryDestination, at?: number, series?: string): Promise<number> {
   const wanted = { at_ms: at === undefined ? undefined : second(at), series };
   const candidates = await candidatesFor(destination, wanted);
-  checkChoice(candidates, wanted);
+  await checkChoice(candidates, wanted, async ({ name }) => name.cluster === 'empty');
   const [{ name, mark }] = candidates;
   checkComplete(await listSeries(destination, name), mark, wanted);
   return (mark.times.began_ms - START_MS) / 1_000;
@@ -93,6 +94,29 @@ test('takes the newest mark of a restored cluster that has followed the others, 
   t.is(await choose(destination), 50);
   addSeries(destination, 45, [46, 60], { cluster: newClusterId() });
   await t.throwsAsync(choose(destination), { message: /until \S+:50.000Z .* may be a trial copy/ });
+});
+
+test('does not take a trial copy for the successor once its early series are pruned', async (t) => {
+  const destination = withMarks(1, 50);
+  // The id of a cluster has no time before 2024.
+  const later = (Date.UTC(2025, 0) - START_MS) / 1_000;
+  addSeries(destination, later, [later + 1, later + 50]);
+  const cluster = newClusterId(second(later + 20));
+  const early = addSeries(destination, later + 30, [later + 31, later + 100], { cluster });
+  addSeries(destination, later + 90, [later + 91, later + 5_000], { cluster });
+  t.true((await new Pruner(destination, 1_000_000).prune(second(later + 5_000), [])).includes(early));
+  await t.throwsAsync(choose(destination), { message: /may be a trial copy/ });
+});
+
+test('ignores an earlier cluster that is empty, but not one before it', async (t) => {
+  const destination = new MemoryDestination();
+  addSeries(destination, 20, [21, 22], { cluster: 'empty' });
+  addSeries(destination, 30, [31, 500], { cluster: 'b' });
+  t.is(await choose(destination), 500);
+  addSeries(destination, 490, [491], { cluster: 'empty' });
+  t.deepEqual(await chooseEach(destination, 500, undefined), [500, 500]);
+  addSeries(destination, 0, [1, 10]);
+  await t.throwsAsync(choose(destination), { message: /until \S+:10.000Z/ });
 });
 
 test('does not take the newest mark unasked if it may be that of an empty cluster which replaced the lost one', async (t) => {

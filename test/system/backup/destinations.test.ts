@@ -6,7 +6,7 @@ import { gunzipSync } from 'node:zlib';
 import type { ExecutionContext } from 'ava';
 import { freePorts } from '../../../harness/free_ports.js';
 import { MAGIC } from '../../../src/ts/backup/format.js';
-import { listSeriesNames } from '../../../src/ts/backup/series/listing.js';
+import { listerOf, listSeriesNames } from '../../../src/ts/backup/series/listing.js';
 import { newestRestorable } from '../../../src/ts/backup/series/prune.js';
 import { startNode } from '../../../src/ts/serve/node.js';
 import { scratchFolder } from '../../support/folders.js';
@@ -135,7 +135,7 @@ bucketTest(
       'a later mark is stored',
       async () => {
         await api.send('other', `at ${Date.now()}`);
-        return ((await newestRestorable(bucket, await listSeriesNames(bucket), Date.now())) ?? 0) > sent_ms;
+        return ((await newestRestorable(listerOf(bucket), await listSeriesNames(bucket), Date.now())) ?? 0) > sent_ms;
       },
       POLL_MS,
     );

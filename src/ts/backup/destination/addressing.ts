@@ -21,7 +21,10 @@ export async function readAddressingStyle(env = process.env): Promise<Addressing
   throw new PhxError('CONFIG', `${place} must be one of ${STYLES.join(', ')}`);
 }
 
-/** The setting is an indented line below `s3 =`, and no other service has one of its name. */
+/**
+ * The setting is an indented line below `s3 =`, and no other service has one of its name. The SDK's own loader of this
+ * file is marked as internal.
+ */
 function styleIn(config: string, profile: string): string {
   let section: string | undefined;
   for (const line of config.split('\n')) {

@@ -6,7 +6,7 @@ import { Backoff, pause } from '../../common/time/backoff.js';
 import { errorMessage, PhxError } from '../../errors.js';
 import type { Mark } from '../mark.js';
 import type { Progress } from '../reader.js';
-import { listSeries, listSeriesNames } from '../series/listing.js';
+import { listerOf, listSeries, listSeriesNames, type SeriesLister } from '../series/listing.js';
 import { formatTime, parseSeriesId, type SeriesName } from '../series/names.js';
 import { deleteSeries, newestRestorable, Pruner } from '../series/prune.js';
 import { Attempts } from './attempts.js';
@@ -93,20 +93,22 @@ export class Follower {
       await destination.prefixes(signal);
       const mark = await cluster.mark({}, signal);
       this.#noteTime(mark);
+      const names = await this.#seriesOf(mark);
+      const list = listerOf(destination, signal);
       // A follower that restarts again and again must still report how old the backup is.
-      await this.#findMark(mark);
-      return await this.#findContinuation(mark);
+      await this.#findMark(names, list);
+      return await this.#findContinuation(mark, names, list);
     } catch (error) {
       if (!signal.aborted) throw error;
       return null;
     }
   }
 
-  async #findContinuation(now: Mark): Promise<Continuation | null> {
-    const { destination, recipients, limits } = this.#options;
+  async #findContinuation(now: Mark, names: readonly SeriesName[], list: SeriesLister): Promise<Continuation | null> {
+    const { recipients, limits } = this.#options;
     let candidates = 0;
-    for (const name of (await this.#seriesOf(now)).reverse()) {
-      const series = await listSeries(destination, name, this.#stopping.signal);
+    for (const name of names.toReversed()) {
+      const series = await list(name);
       if (series.marks.length === 0) continue;
       if (series.missing !== null || series.lineage.length >= limits.lineage_max) break;
       const newest = newestContinuation(series, now, recipients);
@@ -242,15 +244,12 @@ export class Follower {
     if (!loss) return;
     writer.abort(loss);
     this.mark_ms = undefined;
-    await this.#findMark(last_mark);
+    await this.#findMark(await this.#seriesOf(last_mark), listerOf(this.#options.destination, this.#stopping.signal));
   }
 
   /** Looks up the newest restorable mark of a cluster. A time from a clock that was ahead would hide its real age. */
-  async #findMark(of_cluster: Mark): Promise<void> {
-    const { destination } = this.#options;
-    const { signal } = this.#stopping;
-    const names = await this.#seriesOf(of_cluster);
-    const found_ms = await newestRestorable(destination, names, this.#clusterTime(), signal);
+  async #findMark(names: readonly SeriesName[], list: SeriesLister): Promise<void> {
+    const found_ms = await newestRestorable(list, names, this.#clusterTime());
     // A writer may have stored a newer one meanwhile.
     this.mark_ms ??= found_ms;
   }

@@ -4,7 +4,7 @@ import type { Destination } from '../destination/destination.js';
 import type { Progress } from '../reader.js';
 import { gapsBetween } from './gaps.js';
 import {
-  listSeries,
+  listerOf,
   listSeriesNames,
   MARK_COVERS_MS,
   type MarkObject,
@@ -16,8 +16,8 @@ import { formatTime, type SeriesName } from './names.js';
 
 /** A restore normally goes back this far before the wanted time, so it may also do so at the start of a gap. */
 const MARK_FRESH_MS = 1_000;
-/** A restore or a recovery gives a cluster an id of 20 digits. One that has started empty has 16. */
-const RESTORED_CLUSTER = /^[0-9a-f]{20}$/;
+/** A restore or a recovery gives a cluster an id of 20 digits that begins with the time. One that has started empty has 16. */
+const RESTORED_CLUSTER = /^([0-9a-f]{12})[0-9a-f]{8}$/;
 
 type ClusterSpan = Span & Pick<SeriesName, 'cluster'>;
 
@@ -59,10 +59,11 @@ export async function candidatesFor(
   let first_ms = Number.POSITIVE_INFINITY;
   let listed_bytes = 0;
   const names = await selectSeries(destination, series);
+  const list = listerOf(destination);
   for (const [index, name] of names.entries()) {
     const cluster = candidates[0]?.name.cluster;
     if (name.began_ms > at_ms && spans.some((span) => span.cluster === cluster && span.through_ms >= at_ms)) break;
-    const { marks, restorable_marks, bytes } = await listSeries(destination, name);
+    const { marks, restorable_marks, bytes } = await list(name);
     listed_bytes += bytes;
     onProgress?.({ bytes: listed_bytes, fraction: (index + 1) / names.length });
     const mark = at_ms === Number.POSITIVE_INFINITY ? marks.at(-1) : closestBefore(marks, at_ms);
@@ -102,29 +103,46 @@ function checkCovered(
   );
 }
 
-/** Throws PhxError CONFIG if the user may mean another cluster than that of the first candidate. */
-export function checkChoice([chosen, ...others]: readonly [Candidate, ...Candidate[]], { at_ms }: Wanted): void {
-  const { began_ms } = chosen.mark.times;
+/**
+ * Rejects with PhxError CONFIG if the user may mean another cluster than that of the first candidate. Nobody means a
+ * cluster that is empty at its mark.
+ */
+export async function checkChoice(
+  [chosen, ...others]: readonly [Candidate, ...Candidate[]],
+  { at_ms }: Wanted,
+  isEmpty: (candidate: Candidate) => Promise<boolean>,
+): Promise<void> {
   const of_cluster = [chosen, ...others].filter(({ name }) => name.cluster === chosen.name.cluster);
   const first_ms = Math.min(...of_cluster.map(({ name }) => name.began_ms));
-  const earlier = others.find(({ name }) => name.cluster !== chosen.name.cluster);
-  if (at_ms === undefined && earlier !== undefined) {
-    // Nodes that have all lost their data form a new, empty cluster, and the follower backs that one up too.
-    const is_restored = RESTORED_CLUSTER.test(chosen.name.cluster);
-    if (is_restored && earlier.mark.times.began_ms < first_ms) return;
-    const doubt = is_restored ? 'ran beside it and may be a trial copy' : 'was not restored from a backup';
-    refuse(
-      'the destination has the backups of several clusters: choose the one that ran until ' +
-        `${formatTime(earlier.mark.times.began_ms)} with --series ${earlier.name.id}, or the later one, which ${doubt}, ` +
-        `with --series ${chosen.name.id}`,
-    );
+  const seen = new Set([chosen.name.cluster]);
+  for (const other of others) {
+    if (seen.has(other.name.cluster)) continue;
+    seen.add(other.name.cluster);
+    const doubt = at_ms === undefined ? doubtAsSuccessor(chosen, first_ms, other) : doubtAtMark(chosen, first_ms, other);
+    if (doubt !== null && !(await isEmpty(other))) refuse(doubt);
   }
-  const since_ms = Math.max(began_ms - MARK_COVERS_MS, first_ms);
-  const rival = others.find(({ name, mark }) => name.cluster !== chosen.name.cluster && mark.times.began_ms > since_ms);
-  if (rival !== undefined) {
-    const choices = `--series ${chosen.name.id} or --series ${rival.name.id}`;
-    refuse(`two clusters wrote to this destination at ${formatTime(began_ms)}: choose one with ${choices}`);
-  }
+}
+
+/** Returns null if the chosen cluster, whose first series began at `first_ms`, continues an earlier one. */
+function doubtAsSuccessor({ name }: Candidate, first_ms: number, earlier: Candidate): string | null {
+  // Nodes that have all lost their data form a new, empty cluster, and the follower backs that one up too.
+  const [, restored] = RESTORED_CLUSTER.exec(name.cluster) ?? [];
+  const until_ms = earlier.mark.times.began_ms;
+  // Pruning deletes the first series of a cluster, but the time of its restore stays in its id.
+  if (restored !== undefined && until_ms < Math.min(first_ms, Number.parseInt(restored, 16))) return null;
+  const doubt = restored === undefined ? 'was not restored from a backup' : 'ran beside it and may be a trial copy';
+  return (
+    `the destination has the backups of several clusters: choose the one that ran until ${formatTime(until_ms)} ` +
+    `with --series ${earlier.name.id}, or the later one, which ${doubt}, with --series ${name.id}`
+  );
+}
+
+/** Returns null unless another cluster's mark also stands for the time of the chosen one. */
+function doubtAtMark({ name, mark }: Candidate, first_ms: number, other: Candidate): string | null {
+  const { began_ms } = mark.times;
+  if (other.mark.times.began_ms <= Math.max(began_ms - MARK_COVERS_MS, first_ms)) return null;
+  const choices = `--series ${name.id} or --series ${other.name.id}`;
+  return `two clusters wrote to this destination at ${formatTime(began_ms)}: choose one with ${choices}`;
 }
 
 /** Throws DamagedObject if a restore needs a missing object, or if that object may have the wanted mark. */

@@ -113,9 +113,36 @@ export async function listSeriesNames(destination: Destination, signal?: AbortSi
 }
 
 /** Resolves to the objects of one series. */
-export async function listSeries(destination: Destination, name: SeriesName, signal?: AbortSignal): Promise<Series> {
+export type SeriesLister = (name: SeriesName) => Promise<Series>;
+
+/** Resolves to the objects of one series, as they are now. */
+export function listSeries(destination: Destination, name: SeriesName, signal?: AbortSignal): Promise<Series> {
+  return listerOf(destination, signal)(name);
+}
+
+/**
+ * Returns a lister for one pass over a list of names. Neighbours in that list share their origins, so it keeps the
+ * listings of the last series' lineage. Keeping all would take too much memory.
+ */
+export function listerOf(destination: Destination, signal?: AbortSignal): SeriesLister {
+  let known: Series[] = [];
+  const list: SeriesLister = async (name) =>
+    known.find((each) => each.name.id === name.id) ?? (await readListing(destination, name, list, signal));
+  return async (name) => {
+    const series = await list(name);
+    if (!known.includes(series)) known = [series, ...series.origins.map((origin) => origin.series)];
+    return series;
+  };
+}
+
+async function readListing(
+  destination: Destination,
+  name: SeriesName,
+  list: SeriesLister,
+  signal: AbortSignal | undefined,
+): Promise<Series> {
   const listed = await destination.list(name.id, signal);
-  const first = new Series(name, listed, await listOrigin(destination, name, listed, signal));
+  const first = new Series(name, listed, await listOrigin(name, listed, list));
   if (first.missing === null) return first;
   // A listing can miss an object that is written meanwhile, and show a later one. The second listing has both.
   const last_number = first.log.at(-1)?.number ?? 0;
@@ -127,21 +154,20 @@ export async function listSeries(destination: Destination, name: SeriesName, sig
   return new Series(
     name,
     again.filter(isEarlier),
-    first.origin ?? (await listOrigin(destination, name, again, signal)),
+    first.origin ?? (await listOrigin(name, again, list)),
   );
 }
 
 async function listOrigin(
-  destination: Destination,
   { id }: SeriesName,
   listed: readonly ListedObject[],
-  signal: AbortSignal | undefined,
+  list: SeriesLister,
 ): Promise<Origin | null> {
   const note = listed.map((object) => parseNote(id, object)).find((each) => each?.kind === 'after');
   const name = note && parseSeriesId(note.text);
   // An origin is older, so no notes can form a cycle.
   if (!name || name.id >= id) return null;
-  return { series: await listSeries(destination, name, signal), number: note.number };
+  return { series: await list(name), number: note.number };
 }
 
 /** Returns the stored size of some objects. */

@@ -1,6 +1,6 @@
 /** Deletes the series that are no longer needed. */
 import type { Destination } from '../destination/destination.js';
-import { listSeries, listSeriesNames, MARK_COVERS_MS, type Series, type Span } from './listing.js';
+import { listerOf, listSeriesNames, MARK_COVERS_MS, type Series, type SeriesLister, type Span } from './listing.js';
 import { isOwnObject, type SeriesName } from './names.js';
 
 /** A base takes less time than this, because a replica ends its session. An older series without marks is abandoned. */
@@ -33,6 +33,7 @@ export class Pruner {
     // each series before its origin.
     const names = (await listSeriesNames(this.#destination, signal)).reverse();
     const expired_before_ms = now_ms - this.#keep_ms;
+    const list = listerOf(this.#destination, signal);
     const spansOf = this.#spanReader(signal);
     const deleted: string[] = [];
     const unfinished: Series[] = [];
@@ -44,7 +45,7 @@ export class Pruner {
       const known = this.#known.get(name.id);
       if (known !== undefined && known.newest_ms >= expired_before_ms) keep(known.lineage);
       if (kept.has(name.id)) continue;
-      const series = await listSeries(this.#destination, name, signal);
+      const series = await list(name);
       const { lineage } = series;
       const newest_ms = series.marks.reduce((newest, { times }) => Math.max(newest, times.began_ms), 0);
       let unneeded: Series | undefined = series;
@@ -72,8 +73,9 @@ export class Pruner {
   /** Returns a function that lists each series once. An earlier run's listing would hide later damage. */
   #spanReader(signal: AbortSignal | undefined): (name: SeriesName) => Promise<Span[]> {
     const known = new Map<string, Span[]>();
+    const list = listerOf(this.#destination, signal);
     return async (name) => {
-      const spans = known.get(name.id) ?? (await listSeries(this.#destination, name, signal)).spans;
+      const spans = known.get(name.id) ?? (await list(name)).spans;
       known.set(name.id, spans);
       return spans;
     };
@@ -111,13 +113,12 @@ function takeSurplus(unfinished: Series[]): Series | undefined {
 
 /** Resolves to the last restorable time up to `now_ms`, in the newest of these series that has one. */
 export async function newestRestorable(
-  destination: Destination,
+  list: SeriesLister,
   names: readonly SeriesName[],
   now_ms: number,
-  signal?: AbortSignal,
 ): Promise<number | undefined> {
   for (const name of names.toReversed()) {
-    const { restorable_marks } = await listSeries(destination, name, signal);
+    const { restorable_marks } = await list(name);
     const last = restorable_marks.findLast(({ times }) => times.began_ms <= now_ms);
     if (last !== undefined) return last.times.began_ms;
   }

@@ -55,9 +55,12 @@ export class SeriesReader {
   }
 
   /** Yields the `log` objects, and checks at each mark that their values continue the base. */
-  async *log(base: Manifest): AsyncGenerator<LogObject> {
-    const ends = new LogEnds(base);
-    for await (const [object, contents] of readObjects(this.#archive, this.#log)) {
+  log(base: Manifest): AsyncGenerator<LogObject> {
+    return this.#readLog(new LogEnds(base), this.#log);
+  }
+
+  async *#readLog(ends: LogEnds, objects: readonly SeriesObject[]): AsyncGenerator<LogObject> {
+    for await (const [object, contents] of readObjects(this.#archive, objects)) {
       const checked = checkLogObject(ends, object, contents);
       const { times, series } = object;
       if (times !== null && series === this.#series.name.id) this.checked = { ...object, times };
@@ -70,6 +73,16 @@ export class SeriesReader {
   async verify(): Promise<void> {
     const { manifest } = await verifyBackup(this.base()).catch((error: unknown) => this.blameBase(error));
     for await (const _ of this.log(manifest));
+  }
+
+  /** Reads and checks only the values after the `log` object of a mark that is known to be intact. */
+  async verifyAfter(number: number): Promise<void> {
+    for (const object of [...this.#series.base, ...this.#log.slice(0, number)]) this.#onRead(object);
+    for await (const [{ key }, contents] of readObjects(this.#archive, this.#log.slice(number - 1, number))) {
+      const { mark } = decodeLogObject(contents);
+      if (mark === null) throw new DamagedObject(key, 'has no mark, but a later series continues it');
+      for await (const _ of this.#readLog(new LogEnds(mark), this.#log.slice(number)));
+    }
   }
 
   /** Throws an error of a `BackupReader` as a DamagedObject, if it reports damage. */

@@ -1,9 +1,12 @@
 /** Finds out how far the series of a destination can be restored, by reading them. */
 import type { Progress } from '../reader.js';
 import { type Candidate, selectSeries } from './choose.js';
-import { listSeries, type MarkObject, type Series } from './listing.js';
+import { listerOf, listSeries, type MarkObject, type Series } from './listing.js';
 import { type Archive, DamagedObject, WrongIdentity } from './objects.js';
 import { SeriesReader } from './reader.js';
+
+/** The number of the last intact mark of each series that has been read. */
+type Checked = Map<string, number>;
 
 /** The result for one series. */
 export interface Verdict {
@@ -25,12 +28,14 @@ export async function* verifyAll(
   onProgress?: (series: string, progress: Progress) => void,
 ): AsyncGenerator<Verdict> {
   let unreadable: WrongIdentity | undefined;
+  const list = listerOf(archive.destination);
+  const checked: Checked = new Map();
   for (const name of await selectSeries(archive.destination, only)) {
-    const series = await listSeries(archive.destination, name);
+    const series = await list(name);
     const last = series.marks.at(-1);
     if (last === undefined) continue;
     try {
-      const verdict = await verifyThrough(archive, series, last, (progress) => onProgress?.(name.id, progress));
+      const verdict = await verifyThrough(archive, series, last, checked, (progress) => onProgress?.(name.id, progress));
       if (verdict.damage === null || !(await isBeingPruned(archive, series))) yield verdict;
     } catch (error) {
       if (!(error instanceof WrongIdentity)) throw error;
@@ -58,7 +63,7 @@ export async function newestIntact(
   for (const { name, mark } of candidates) {
     if (newest !== null && newest.at_ms >= mark.times.began_ms) break;
     const series = await listSeries(archive.destination, name);
-    const found = await verifyThrough(archive, series, mark, onProgress).then(
+    const found = await verifyThrough(archive, series, mark, new Map(), onProgress).then(
       ({ intact }) => ({ at_ms: intact?.through_ms ?? 0, needs_identity: false }),
       (error: unknown) => {
         if (!(error instanceof WrongIdentity)) throw error;
@@ -78,6 +83,7 @@ async function verifyThrough(
   archive: Archive,
   series: Series,
   through: MarkObject,
+  checked: Checked,
   onProgress: ((progress: Progress) => void) | undefined,
 ): Promise<Verdict> {
   const marks = restorableThrough(series, through);
@@ -86,13 +92,16 @@ async function verifyThrough(
   const listed = { series: series.name.id, bytes: series.bytes, damage: series.missing?.error ?? null };
   if (first === undefined || last === undefined) return { ...listed, intact: null };
   const reader = new SeriesReader(archive, series, last, onProgress);
-  const damage = await reader.verify().then(
+  const { origin } = series;
+  const has_intact_origin = origin !== null && origin.number <= (checked.get(origin.series.name.id) ?? 0);
+  const damage = await (has_intact_origin ? reader.verifyAfter(origin.number) : reader.verify()).then(
     () => listed.damage,
     (error: unknown) => {
       if (error instanceof DamagedObject) return error;
       throw error;
     },
   );
+  checked.set(series.name.id, reader.checked?.number ?? 0);
   const intact = reader.checked && { from_ms: first.times.began_ms, through_ms: reader.checked.times.began_ms };
   return { ...listed, intact, damage };
 }

@@ -68,3 +68,20 @@ test.serial('a restore to the time before a purge or a deletion has the queue, a
   t.is(await ordersAt(t, destination), null);
   like(t, (await backup('verify', destination, ...IDENTITY, '--json').succeeded()).json, [{ destination }]);
 });
+
+test.serial('a restore ignores an earlier cluster without queues, but not one with a queue', async (t) => {
+  const destination = scratchFolder(t);
+  const followNewCluster = async (queue?: string): Promise<void> => {
+    const node = await startNode({ data: scratchFolder(t), listen: '127.0.0.1:0' });
+    t.teardown(() => node.close());
+    await node.whenReady();
+    const follower = await startFollower(t, node, destination, '--recipient', RECIPIENT);
+    if (queue !== undefined) await request([node], 'PUT', `/v1/queues/${queue}`, {});
+    await stopFollower(follower);
+  };
+  await followNewCluster();
+  await followNewCluster('orders');
+  t.deepEqual(await ordersAt(t, destination), []);
+  await followNewCluster();
+  await t.throwsAsync(ordersAt(t, destination), { message: /backups of several clusters/ });
+});
