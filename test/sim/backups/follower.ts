@@ -16,6 +16,9 @@ import { type RestoredStore, restoreStore, type Series, type SeriesGroup } from 
 
 /** The probability that a series ends after a mark, so that bases find all kinds of state. */
 const NEW_BASE_CHANCE = 0.08;
+/** Every so many marks of a series get a resume point, and after every so many the follower restarts. */
+const RESUME_POINT_EVERY = 3;
+const RESTART_EVERY = 5;
 
 /** The rare paths that both simulators must reach. */
 export const FOLLOWER_PATHS: readonly string[] = [
@@ -29,6 +32,7 @@ export const FOLLOWER_PATHS: readonly string[] = [
   'a frozen partition is restored',
   'a series continues at a higher level',
   'a whole log is replayed',
+  'a restarted follower reads values again',
 ];
 
 /** The simulated cluster, as the follower sees it. */
@@ -39,12 +43,23 @@ export interface FollowedCluster extends Cluster {
   storesToRestore(mark: Mark): readonly number[];
 }
 
+/** The series that is being written. */
+interface Current {
+  readonly series: Series;
+  readonly level: number;
+  ends: LogEnds;
+  marks: number;
+  /** The mark with the newest resume point. The pin stays there. */
+  resumable?: Mark;
+}
+
 /** Keeps one series at a time in memory. */
 export class Follower {
   readonly #cluster: FollowedCluster;
   readonly #random: Random;
-  #current: { readonly series: Series; readonly ends: LogEnds; readonly level: number } | null = null;
-  #bases = 0;
+  #current: Current | null = null;
+  /** Counts the bases and the restarts, each of which has its own pin. */
+  #writers = 0;
 
   constructor(cluster: FollowedCluster, random: Random) {
     this.#cluster = cluster;
@@ -69,14 +84,17 @@ export class Follower {
     rules.checkCuts();
     cluster.sometimes('a mark is restored');
     if (this.#random.chance(NEW_BASE_CHANCE)) this.#current = null;
+    if (this.#current !== null && this.#current.marks % RESTART_EVERY === 0) this.#restart(this.#current);
     return true;
   }
 
   async #follow(gateway: MarkOptions): Promise<{ series: Series; mark: Mark } | null> {
     if (this.#current === null) await this.#takeBase(gateway);
     if (this.#current === null) return null;
-    const { series, ends, level } = this.#current;
-    const mark = await takeMark(gateway, { pin: `pin-${this.#bases}`, positions: ends.positions });
+    const current = this.#current;
+    const { series, ends, level, resumable } = current;
+    const { positions } = resumable === undefined ? ends : new LogEnds(resumable);
+    const mark = await takeMark(gateway, { pin: `pin-${this.#writers}`, positions });
     if (!ends.hasStoresOf(mark)) return this.#end('a new store ends a series');
     for (let ranges = ends.rangesThrough(mark); ranges.length > 0; ranges = ends.rangesThrough(mark)) {
       const pages = await read(gateway, ranges);
@@ -90,13 +108,27 @@ export class Follower {
     ends.check(mark);
     // A real follower also continues the series, until its successor is restorable.
     if (mark.level !== level) this.#cluster.sometimes('a series continues at a higher level');
+    if (current.marks % RESUME_POINT_EVERY === 0) current.resumable = mark;
+    current.marks += 1;
     return { series, mark };
+  }
+
+  /** The next follower knows only the resume point, and uses no value after it. */
+  #restart(current: Current): void {
+    if (current.resumable === undefined) return;
+    this.#writers += 1;
+    current.ends = new LogEnds(current.resumable);
+    for (const position of current.ends.positions) {
+      const stored = current.series.get(keyOfGroup(position));
+      const unused = stored?.values.splice(position.from - stored.checkpoint.first_needed);
+      if (unused?.length) this.#cluster.sometimes('a restarted follower reads values again');
+    }
   }
 
   /** The production code of a base runs in real time, so this one captures the states itself. Its two cuts are equal. */
   async #takeBase(gateway: MarkOptions): Promise<void> {
-    this.#bases += 1;
-    const { groups, level } = await takeMark(gateway, { pin: `pin-${this.#bases}` });
+    this.#writers += 1;
+    const { groups, level } = await takeMark(gateway, { pin: `pin-${this.#writers}` });
     const series = new Map<string, SeriesGroup>();
     for (const { id, group, cluster } of groups) {
       const capture = this.#cluster.capture({ id, group });
@@ -113,7 +145,7 @@ export class Follower {
       series.set(keyOfGroup(entry), { entry, checkpoint: { instance, first_needed, state, retention }, values });
     }
     const manifest = { began_at: '', topic_id: 1, groups: Array.from(series.values(), ({ entry }) => entry) };
-    this.#current = { series, ends: new LogEnds(manifest), level };
+    this.#current = { series, ends: new LogEnds(manifest), level, marks: 0 };
     this.#cluster.sometimes('a base is taken');
   }
 
