@@ -7,6 +7,7 @@ import { listSeries, listSeriesNames, type Series } from '../../../src/ts/backup
 import type { Archive } from '../../../src/ts/backup/series/objects.js';
 import { assert } from '../../../src/ts/errors.js';
 import { newClusterId, serveTarget, type Target } from '../../../src/ts/restore/target.js';
+import { MemoryDestination } from './fixture.js';
 
 /** Two followers wrote these destinations at the same time. The identity protects nothing but this sample. */
 export const SAMPLES = {
@@ -25,6 +26,17 @@ export async function openSample(kind: 'plain' | 'encrypted'): Promise<Archive &
   assert(name !== undefined, 'the sample has a series');
   const decrypter = decrypterFor(readFileSync(SAMPLES.identity, 'utf8'));
   return { destination, decrypter, series: await listSeries(destination, name) };
+}
+
+/**
+ * Returns the plain sample as two series. The second continues the first after its third mark, which has a resume
+ * point. The objects are in one file, because their names are too long for a checkout on Windows.
+ */
+export function openContinuedSample(): MemoryDestination {
+  const destination = new MemoryDestination();
+  const objects: Record<string, string> = JSON.parse(readFileSync('test/fixtures/series_v1/continued.json', 'utf8'));
+  for (const [key, base64] of Object.entries(objects)) destination.objects.set(key, Buffer.from(base64, 'base64'));
+  return destination;
 }
 
 /** Describes a new cluster of one node. */
