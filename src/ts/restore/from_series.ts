@@ -11,7 +11,14 @@ import { SeriesReader } from '../backup/series/reader.js';
 import { type EarlierTime, newestIntact } from '../backup/series/verify.js';
 import { assert, PhxError } from '../errors.js';
 import { imagesOf, isNeeded, type Restored, type StoreChoice, targetFor } from './from_backup.js';
-import { checkEmpty, discardUnfinished, type GroupImage, inspectImages, SPOOL_FILE, writeNewFolder } from './new_folder.js';
+import {
+  checkEmpty,
+  discardUnfinished,
+  type GroupImage,
+  inspectImages,
+  SPOOL_FILE,
+  writeNewFolder,
+} from './new_folder.js';
 import { newClusterId, serveTarget, type Target } from './target.js';
 import { MemorySpool, type Spool, ValueSpool } from './value_spool.js';
 
@@ -88,7 +95,10 @@ async function isEmpty(archive: Archive, { name, mark }: Candidate): Promise<boo
     const reader = new SeriesReader(archive, series, mark);
     const base = await reader.manifest();
     const target = targetFor(base, serveTarget({ data: 'unused', cluster_id: newClusterId(), peers: [], self: null }));
-    const { counts } = await inspectImages(target, imagesThrough(reader, base, target, async () => new MemorySpool()));
+    const { counts } = await inspectImages(
+      target,
+      imagesThrough(reader, base, target, async () => new MemorySpool()),
+    );
     return Object.values(counts).every((count) => count === 0);
   } catch (error) {
     if (error instanceof PhxError && !error.retryable) return false;

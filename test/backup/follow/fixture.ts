@@ -27,6 +27,8 @@ const LIMITS = {
 /** A cluster with one Paxos group in each store, all with the same values. Each mark takes it one second further. */
 export class FakeCluster implements FollowedCluster {
   name = 'a';
+  /** With a topic, it is a deployment from files. */
+  topic: string | undefined;
   stores = [1, 2];
   level = 9;
   now_ms = START_MS;
@@ -97,7 +99,7 @@ export class FakeCluster implements FollowedCluster {
     const cut = { instance: this.log.length, chain: this.#chain };
     return this.stores.map((id) => ({
       id,
-      cluster: `serve/${this.name}-${id}`,
+      cluster: this.topic === undefined ? `serve/${this.name}-${id}` : `${this.topic}/store/${id}`,
       group: 0,
       first_cut: cut,
       second_cut: cut,

@@ -10,9 +10,10 @@ import { listerOf, listSeries, listSeriesNames, type SeriesLister } from '../ser
 import { formatTime, parseSeriesId, type SeriesName } from '../series/names.js';
 import { deleteSeries, newestRestorable, Pruner } from '../series/prune.js';
 import { Attempts } from './attempts.js';
+import { mayBeOf } from './cluster_id.js';
 import { FOLLOW_LIMITS, type FollowOptions } from './context.js';
 import { type Continuation, newestContinuation } from './resume_point.js';
-import { clusterIdOf, SeriesWriter } from './series_writer.js';
+import { SeriesWriter } from './series_writer.js';
 
 /** A follower that starts looks at this many of the newest series with marks for one that it can continue. */
 const CANDIDATES_MAX = 3;
@@ -164,8 +165,9 @@ export class Follower {
       onBaseProgress: (progress) => this.#noteProgress(progress),
       onDue: due.resolve,
     });
+    const predecessor = [...this.#running].findLast((each) => each.writer.last_mark !== null);
     const ended = writer
-      .run()
+      .run(predecessor?.writer)
       .catch((error: unknown) => this.#noteEnd(writer, error))
       .finally(() => {
         this.#running.delete(running);
@@ -256,7 +258,7 @@ export class Follower {
 
   async #seriesOf(of_cluster: Mark): Promise<SeriesName[]> {
     const names = await listSeriesNames(this.#options.destination, this.#stopping.signal);
-    return names.filter(({ cluster }) => cluster === clusterIdOf(of_cluster));
+    return names.filter((name) => mayBeOf(of_cluster, name));
   }
 
   async #tryTo(task: string, work: () => Promise<void>): Promise<void> {

@@ -7,6 +7,9 @@ import type { Mark, MarkedGroup } from '../mark.js';
 import type { Series } from '../series/listing.js';
 import { type Note, parseNote } from '../series/names.js';
 
+/** Below this feature level, the previous release must be able to restore every series, and it knows no origins. */
+export const CONTINUING_LEVEL_MIN = 9;
+
 const VERSION = 1;
 const CIPHER = 'aes-256-gcm';
 /** Each key seals one point, so the nonce need not vary. */

@@ -3,7 +3,6 @@ import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { pause } from '../../common/time/backoff.js';
 import { assert, PhxError } from '../../errors.js';
-import { replicaSetOf } from '../../protocol/cluster_map.js';
 import type { LogPosition, Mark } from '../mark.js';
 import type { Progress } from '../reader.js';
 import { bytesOf, listSeries, MARK_STEP_MS_MAX } from '../series/listing.js';
@@ -13,11 +12,9 @@ import { keyOfNote, type Note, newSeriesId, type ObjectPlace, parseSeriesId } fr
 import { compress, packObject } from '../series/objects.js';
 import type { Attempts } from './attempts.js';
 import { uploadBase } from './base_upload.js';
+import { newClusterIdOf, serveIdOf } from './cluster_id.js';
 import type { FOLLOW_LIMITS, FollowOptions } from './context.js';
-import { type Continuation, notesOf } from './resume_point.js';
-
-/** Below this feature level, the previous release must be able to restore every series, and it knows no origins. */
-const CONTINUING_LEVEL_MIN = 9;
+import { CONTINUING_LEVEL_MIN, type Continuation, notesOf } from './resume_point.js';
 
 /** Options of {@link SeriesWriter}. */
 export interface WriterOptions extends FollowOptions {
@@ -70,24 +67,31 @@ export class SeriesWriter {
   #rest_until_ms = 0;
   /** The time of the last mark whose values have been read, whether it was stored or not. */
   #read_through_ms = 0;
+  /** The marks that the values have led to. */
+  #checked_marks = 0;
+  #has_ended = false;
 
   constructor(options: WriterOptions) {
     this.#options = options;
     this.origins = options.continues?.series.lineage.map(({ id }) => id) ?? [];
   }
 
-  /** Resolves after `finish`. Rejects after `abort`, or if the series cannot continue. */
-  async run(): Promise<void> {
+  /**
+   * Resolves after `finish`. Rejects after `abort`, or if the series cannot continue. The `predecessor` stores the marks
+   * until this writer has its base.
+   */
+  async run(predecessor: SeriesWriter | undefined): Promise<void> {
     const { cluster, continues } = this.#options;
     try {
       // The pin begins here, and so before the base ends.
       const first = await this.#takeMark(continues ? new LogEnds(continues.point) : undefined);
-      this.id = newSeriesId(first.began_ms, clusterIdOf(first));
+      this.id = newSeriesId(first.began_ms, await this.#clusterIdOf(first, predecessor));
       void this.#track(continues ? this.#continue(continues) : this.#writeBase(first));
       for (const task of this.#tasks) await task;
       await this.#storing;
       this.#ending.signal.throwIfAborted();
     } finally {
+      this.#has_ended = true;
       // A pin also ends by itself.
       if (!this.#keeps_pin || this.#resumable === null) await cluster.unpin(this.#pin).catch(() => undefined);
     }
@@ -117,6 +121,22 @@ export class SeriesWriter {
     const { missing, base, log } = await listSeries(this.#options.destination, name, signal);
     if (missing === null && base.length >= stored.base && log.length >= stored.log) return null;
     return cannotContinue(missing?.error.message ?? 'objects of the series have been deleted');
+  }
+
+  /** A continued series needs no proof here, because it stores no mark unless the log continues that of its origin. */
+  async #clusterIdOf(first: Mark, predecessor: SeriesWriter | undefined): Promise<string> {
+    const { continues, limits } = this.#options;
+    const { signal } = this.#ending;
+    if (continues !== null) return continues.series.name.cluster;
+    if (predecessor === undefined || serveIdOf(first) !== null) return newClusterIdOf(first);
+    // The predecessor's next mark may be older than `first`, but the one after it shows that both have the same log.
+    const proof = predecessor.#checked_marks + 2;
+    while (predecessor.#checked_marks < proof) {
+      if (predecessor.#has_ended) return newClusterIdOf(first);
+      await pause(limits.mark_ms, signal);
+      signal.throwIfAborted();
+    }
+    return parseSeriesId(predecessor.id)?.cluster ?? newClusterIdOf(first);
   }
 
   /** Makes `run` wait for a task, whose failure ends the series. */
@@ -214,6 +234,7 @@ export class SeriesWriter {
       await this.#unstored.add(pages);
     }
     ends.check(mark);
+    this.#checked_marks += 1;
     await this.#recordGap(mark);
   }
 
@@ -298,13 +319,6 @@ export class SeriesWriter {
     await attempts.repeat('destination', signal, () => destination.put(key, bytes, signal));
     attempts.has_worked = true;
   }
-}
-
-/** Returns the id of a `phxqueue serve` cluster. A deployment from files has none. */
-export function clusterIdOf({ groups }: Mark): string {
-  const [, name] = /^serve\/(.+)$/.exec(groups[0]?.cluster ?? '') ?? [];
-  const id = name === undefined ? '' : replicaSetOf({ cluster: name }).cluster;
-  return /^[0-9a-z]+$/.test(id) ? id : 'files';
 }
 
 function cannotContinue(reason: string): PhxError {

@@ -12,7 +12,7 @@ import {
   type Span,
   spansOf,
 } from './listing.js';
-import { formatTime, type SeriesName } from './names.js';
+import { FROM_FILES, formatTime, type SeriesName } from './names.js';
 
 /** A restore normally goes back this far before the wanted time, so it may also do so at the start of a gap. */
 const MARK_FRESH_MS = 1_000;
@@ -118,7 +118,8 @@ export async function checkChoice(
   for (const other of others) {
     if (seen.has(other.name.cluster)) continue;
     seen.add(other.name.cluster);
-    const doubt = at_ms === undefined ? doubtAsSuccessor(chosen, first_ms, other) : doubtAtMark(chosen, first_ms, other);
+    const doubt =
+      at_ms === undefined ? doubtAsSuccessor(chosen, first_ms, other) : doubtAtMark(chosen, first_ms, other);
     if (doubt !== null && !(await isEmpty(other))) refuse(doubt);
   }
 }
@@ -130,7 +131,8 @@ function doubtAsSuccessor({ name }: Candidate, first_ms: number, earlier: Candid
   const until_ms = earlier.mark.times.began_ms;
   // Pruning deletes the first series of a cluster, but the time of its restore stays in its id.
   if (restored !== undefined && until_ms < Math.min(first_ms, Number.parseInt(restored, 16))) return null;
-  const doubt = restored === undefined ? 'was not restored from a backup' : 'ran beside it and may be a trial copy';
+  const if_new = name.cluster.startsWith(FROM_FILES) ? 'is not known to continue it' : 'was not restored from a backup';
+  const doubt = restored === undefined ? if_new : 'ran beside it and may be a trial copy';
   return (
     `the destination has the backups of several clusters: choose the one that ran until ${formatTime(until_ms)} ` +
     `with --series ${earlier.name.id}, or the later one, which ${doubt}, with --series ${name.id}`

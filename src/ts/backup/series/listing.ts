@@ -151,11 +151,7 @@ async function readListing(
     const object = parseObject(name.id, each);
     return object?.kind !== 'log' || object.number <= last_number;
   };
-  return new Series(
-    name,
-    again.filter(isEarlier),
-    first.origin ?? (await listOrigin(name, again, list)),
-  );
+  return new Series(name, again.filter(isEarlier), first.origin ?? (await listOrigin(name, again, list)));
 }
 
 async function listOrigin(

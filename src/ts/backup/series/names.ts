@@ -14,6 +14,9 @@ const SERIES = /^(\d{8}T\d{9}Z)-([0-9a-z]+)-[0-9a-f]{8}$/;
 const OBJECT = /^(base|log)-(\d{10})(?:-(\d{8}T\d{9}Z)-(\d+))?-([0-9a-f]{16})\.gz(\.age)?$/;
 const NOTE = /^(after|resume)-(\d{10})-([\w-]+)$/;
 
+/** The start of the cluster id of a deployment from files. */
+export const FROM_FILES = 'files';
+
 /** The two times of a mark. */
 export type MarkTimes = Pick<Mark, 'began_ms' | 'ended_ms'>;
 

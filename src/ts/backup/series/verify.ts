@@ -35,7 +35,9 @@ export async function* verifyAll(
     const last = series.marks.at(-1);
     if (last === undefined) continue;
     try {
-      const verdict = await verifyThrough(archive, series, last, checked, (progress) => onProgress?.(name.id, progress));
+      const verdict = await verifyThrough(archive, series, last, checked, (progress) =>
+        onProgress?.(name.id, progress),
+      );
       if (verdict.damage === null || !(await isBeingPruned(archive, series))) yield verdict;
     } catch (error) {
       if (!(error instanceof WrongIdentity)) throw error;
