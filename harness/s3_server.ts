@@ -1,5 +1,5 @@
 /**
- * Runs SeaweedFS as a real S3 server on loopback. It checks signatures and permissions, and lists an object only once
+ * Runs MinIO as a real S3 server on loopback. It checks signatures and permissions, and lists an object only once
  * all its bytes are stored, also after a kill. The first import installs it into target/tools.
  */
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
@@ -22,28 +22,26 @@ import { freePorts } from './free_ports.js';
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 const BUCKET = 'backups';
 const REGION = 'us-east-1';
-const PARTS = ['s3', 'master', 'volume', 'filer'] as const;
 const START_MS_MAX = 120_000;
 const POLL_MS = 100;
 const OUTPUT_LINES_MAX = 50;
 
-/** The access keys, and what each may do. */
+/** The users besides the administrator, and what each may do. */
 const ACTIONS = {
-  admin: ['Admin'],
-  writer: ['List', 'Read', 'Write'],
-  follower: ['List', 'Write'],
-  reader: ['List', 'Read'],
-  lister: ['List'],
-  stranger: ['Tagging'],
+  writer: ['ListBucket', 'GetObject', 'PutObject', 'DeleteObject'],
+  follower: ['ListBucket', 'PutObject', 'DeleteObject'],
+  reader: ['ListBucket', 'GetObject'],
+  lister: ['ListBucket'],
+  stranger: ['GetBucketTagging'],
 };
 
 /** An access key of the server. */
-export type S3User = keyof typeof ACTIONS;
+export type S3User = keyof typeof ACTIONS | 'admin';
 
-const WEED = await install();
+const PROGRAMS = await install();
 
 /** What is missing to run the server, for the title of a skipped test. Undefined if the server can run. */
-export const S3_SERVER_NEEDS: string | undefined = WEED === undefined ? 'Linux and micromamba' : undefined;
+export const S3_SERVER_NEEDS: string | undefined = PROGRAMS === undefined ? 'Linux and micromamba' : undefined;
 
 /** One server with one bucket. It keeps its port and its objects across restarts. */
 export class S3Server {
@@ -51,29 +49,25 @@ export class S3Server {
   readonly endpoint: string;
   /** Holds the server's data. */
   readonly folder: string;
-  readonly #ports: readonly number[];
   readonly #secret = randomUUID();
+  /** The secrets that have replaced the first one. */
+  readonly #rotated = new Map<S3User, string>();
   #child: ChildProcess | undefined;
 
-  private constructor(ports: readonly number[], parent: string) {
-    this.#ports = ports;
-    this.port = ports[0] ?? 0;
+  private constructor(port: number, parent: string) {
+    this.port = port;
     this.endpoint = `http://127.0.0.1:${this.port}`;
     this.folder = mkdtempSync(join(parent, 'phxqueue-s3-'));
-    const identities = Object.entries(ACTIONS).map(([name, actions]) => ({
-      name,
-      actions,
-      credentials: [{ accessKey: name, secretKey: this.#secret }],
-    }));
-    writeFileSync(join(this.folder, 'users.json'), JSON.stringify({ identities }));
     process.once('exit', this.#destroy);
   }
 
   /** Resolves once the bucket accepts objects. The data goes into a new folder in `parent`. */
   static async start({ parent = tmpdir() } = {}): Promise<S3Server> {
-    const server = new S3Server(await freePorts(2 * PARTS.length), parent);
+    const [port = 0] = await freePorts(1);
+    const server = new S3Server(port, parent);
     try {
       await server.restart();
+      await server.#addUsers();
     } catch (error) {
       await server.close();
       throw error;
@@ -94,7 +88,7 @@ export class S3Server {
       AWS_IGNORE_CONFIGURED_ENDPOINT_URLS: 'false',
       AWS_REGION: REGION,
       AWS_ACCESS_KEY_ID: user,
-      AWS_SECRET_ACCESS_KEY: this.#secret,
+      AWS_SECRET_ACCESS_KEY: this.#secretOf(user),
       AWS_SESSION_TOKEN: '',
       AWS_PROFILE: '',
       AWS_WEB_IDENTITY_TOKEN_FILE: '',
@@ -111,7 +105,7 @@ export class S3Server {
     return {
       endpoint: this.endpoint,
       region: REGION,
-      credentials: { accessKeyId: user, secretAccessKey: this.#secret },
+      credentials: { accessKeyId: user, secretAccessKey: this.#secretOf(user) },
     };
   }
 
@@ -120,22 +114,30 @@ export class S3Server {
     return BucketDestination.open(parseBucket(this.url(prefix)), { ...this.settings(), ...changes });
   }
 
+  /** Gives a user a new secret key, and revokes the old one at once. */
+  async rotate(user: Exclude<S3User, 'admin'>): Promise<void> {
+    this.#rotated.set(user, randomUUID());
+    await this.#administer('user', 'add', 'server', user, this.#secretOf(user));
+  }
+
   /** Starts the killed server, and resolves once it can write and read. */
   async restart(): Promise<void> {
-    assert(WEED !== undefined, 'SeaweedFS must be installed');
+    assert(PROGRAMS !== undefined, 'MinIO must be installed');
     assert(this.#child === undefined, 'the S3 server must not be running');
-    // With its old Raft state, the master waits for an election. It learns the volumes again anyway.
-    rmSync(join(this.folder, `m${this.#ports[1]}`), { recursive: true, force: true });
-    const flags = [
-      ...['-ip=127.0.0.1', '-ip.bind=127.0.0.1', '-master.peers=none', '-master.telemetry=false'],
-      ...['-dir=.', '-master.volumeSizeLimitMB=1024', '-volume.max=64', '-volume.minFreeSpace=1MiB'],
-      ...['-s3', '-s3.config=users.json', '-s3.port.iceberg=0', '-s3.iam=false'],
-      ...PARTS.map((part, index) => `-${part}.port=${this.#ports[index]}`),
-      ...PARTS.map((part, index) => `-${part}.port.grpc=${this.#ports[PARTS.length + index]}`),
-    ];
-    const env = { HOME: this.folder, TMPDIR: this.folder };
+    const env = {
+      HOME: this.folder,
+      TMPDIR: this.folder,
+      MINIO_ROOT_USER: 'admin',
+      MINIO_ROOT_PASSWORD: this.#secret,
+      MINIO_SITE_REGION: REGION,
+      // It opens no second port, and calls no other host.
+      MINIO_BROWSER: 'off',
+      MINIO_UPDATE: 'off',
+      MINIO_CALLHOME_ENABLE: 'off',
+    };
+    const flags = ['--quiet', '--address', `127.0.0.1:${this.port}`, join(this.folder, 'data')];
     // A test runner ends a process that has timed out without its exit handlers.
-    const command = ['--pdeathsig=KILL', WEED, 'server', ...flags];
+    const command = ['--pdeathsig=KILL', join(PROGRAMS, 'minio'), 'server', ...flags];
     const child = spawn('setpriv', command, { cwd: this.folder, env, stdio: ['ignore', 'ignore', 'pipe'] });
     this.#child = child;
     child.once('close', () => {
@@ -150,7 +152,7 @@ export class S3Server {
         return await this.#probe();
       } catch (error) {
         if (this.#child === child && performance.now() < deadline_ms) continue;
-        throw new Error(`SeaweedFS did not start: ${errorMessage(error)}\n${output.join('\n')}`);
+        throw new Error(`MinIO did not start: ${errorMessage(error)}\n${output.join('\n')}`);
       }
     }
   }
@@ -177,10 +179,35 @@ export class S3Server {
     this.#destroy();
   }
 
+  #secretOf(user: S3User): string {
+    return this.#rotated.get(user) ?? this.#secret;
+  }
+
+  async #addUsers(): Promise<void> {
+    const add = async ([user, actions]: [string, string[]]): Promise<void> => {
+      const Action = actions.map((action) => `s3:${action}`);
+      const policy = { Version: '2012-10-17', Statement: [{ Effect: 'Allow', Action, Resource: ['arn:aws:s3:::*'] }] };
+      writeFileSync(join(this.folder, `${user}.json`), JSON.stringify(policy));
+      await this.#administer('policy', 'create', 'server', user, `${user}.json`);
+      await this.#administer('policy', 'attach', 'server', user, '--user', user);
+    };
+    // The first call of the client writes its configuration, so these do not run in parallel.
+    for (const user of Object.keys(ACTIONS)) await this.#administer('user', 'add', 'server', user, this.#secret);
+    await Promise.all(Object.entries(ACTIONS).map(add));
+  }
+
+  /** Runs `mc admin`, which knows this server as `server`. */
+  async #administer(...args: string[]): Promise<void> {
+    assert(PROGRAMS !== undefined, 'MinIO must be installed');
+    const env = { HOME: this.folder, MC_HOST_server: `http://admin:${this.#secret}@127.0.0.1:${this.port}` };
+    const flags = ['--quiet', '--config-dir', 'client'];
+    await promisify(execFile)(join(PROGRAMS, 'mc'), [...flags, 'admin', ...args], { cwd: this.folder, env });
+  }
+
   async #probe(): Promise<void> {
     const limits = { attempts: 1 };
     const admin = await BucketClient.create(BUCKET, { limits, ...this.settings('admin') });
-    const destination = await this.open('.probe', { limits });
+    const destination = await this.open('.probe', { limits, ...this.settings('admin') });
     try {
       await admin.call('s3:PutObject', undefined, (s3) =>
         s3.send(new CreateBucketCommand({ Bucket: BUCKET })).catch((error: unknown) => {
@@ -198,21 +225,16 @@ export class S3Server {
   readonly #destroy = (): void => {
     this.#child?.kill('SIGKILL');
     rmSync(this.folder, { recursive: true, force: true, maxRetries: 3 });
-    // SeaweedFS has no flag that moves all its sockets.
-    for (const [index, part] of PARTS.entries()) {
-      rmSync(`/tmp/seaweedfs-${part}-${this.#ports[index]}.sock`, { force: true });
-      rmSync(`/tmp/seaweedfs-${part}-grpc-${this.#ports[PARTS.length + index]}.sock`, { force: true });
-    }
   };
 }
 
-/** Resolves to the path of the program, or to undefined without its installer. */
+/** Resolves to the folder of the server and its client, or to undefined without its installer. */
 async function install(): Promise<string | undefined> {
   if (process.platform !== 'linux') return undefined;
   // Test files run in parallel, and must not install into one folder at the same time.
-  const lock = join(ROOT, 'target/tools/s3_server.lock');
+  const lock = join(ROOT, 'target/tools/minio.lock');
   mkdirSync(join(lock, '..'), { recursive: true });
-  const command = [lock, process.execPath, 'scripts/tools.mjs', 's3_server'];
+  const command = [lock, process.execPath, 'scripts/tools.mjs', 'minio'];
   const { stdout } = await promisify(execFile)('flock', command, { cwd: ROOT });
-  return stdout === '' ? undefined : join(stdout, 'bin/weed');
+  return stdout === '' ? undefined : join(stdout, 'bin');
 }

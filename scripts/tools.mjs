@@ -28,8 +28,7 @@ const TOOLS = {
   helm: conda('kubernetes-helm=4.2.0'),
   uv: pip('uv==0.13.8'),
   actionlint: conda('actionlint=1.7.12', 'shellcheck=0.11.0'),
-  // Version 4.18 refuses writes for 15 seconds after each start.
-  s3_server: conda('seaweedfs=4.09'),
+  minio: conda('minio-server=2025.01.20.14.49.07', 'minio-client=2025.08.13.08.35.41'),
   // The tests add this folder behind .venv, which has SQLAlchemy.
   python_databases: pip('alembic==1.20.1', 'asyncpg==0.32.0', 'psycopg2-binary==2.9.13', 'SQLAlchemy==2.0.59'),
   // The releases of late 2024.
