@@ -61,3 +61,31 @@ test('the text must have 1 to 256 bytes, even if there is no group to search', a
       like(t, await search(text), { status: 200, body: { scanned: 0 } });
   }
 });
+
+test('a group finds the delayed messages that it has ended, on pages of any size and in both orders', async (t) => {
+  const { admin } = await addKeyedGateway(t, await startStore(t));
+  await admin(`PUT ${Q}`, { groups: ['default', 'billing'], partitions: 3 });
+  const bodies = ['abort', 'purge', 'stay'].flatMap((word) => [0, 1, 2, 3, 4, 5].map((n) => `A-${word}-${n}`));
+  const messages = bodies.map((body, at) => ({ body, key: body, delay_ms: at % 6 === 0 ? 0 : HOUR_MS }));
+  await admin(`POST ${Q}/messages`, { messages });
+  await admin(`POST ${Q}/abort`, { all: true, group: 'default', contains: 'abort' });
+  await admin(`POST ${Q}/groups/default/purge`, { contains: 'purge' });
+  const search = async (query: string): Promise<string[]> => {
+    const found: string[] = [];
+    for (let after = '', pages = 0; pages < 100; pages += 1) {
+      const page = await admin(`GET ${Q}/messages?state=settled&contains=A-&${query}${after}`);
+      found.push(...page.messages.map(({ body, outcome }: Record<string, string>) => `${body} ${outcome}`));
+      if (page.next === null) return found;
+      after = `&after=${page.next}`;
+    }
+    throw new Error('the search does not end');
+  };
+  const ended = bodies.slice(0, 12).map((body) => `${body} ${body.includes('abort') ? 'aborted' : 'purged'}`);
+  for (const limit of [1, 2, 100]) {
+    const ascending = await search(`limit=${limit}`);
+    t.deepEqual(ascending.toSorted(), ended);
+    t.deepEqual(await search(`limit=${limit}&order=desc`), ascending.toReversed());
+  }
+  t.deepEqual((await search('outcome=aborted')).sort(), ended.slice(0, 6));
+  t.deepEqual(await search('group=billing'), []);
+});

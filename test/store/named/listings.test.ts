@@ -45,8 +45,7 @@ interface Job {
   /** The body before its encoding as JSON, the key and the value of the header. */
   readonly texts: readonly string[];
   readonly index: number;
-  /** A message is `unlisted` if the group has ended it before it was due, and it has yet to enter the history. */
-  state: NonNullable<ListOptions['state']> | 'unlisted';
+  state: NonNullable<ListOptions['state']>;
   outcome?: ListOptions['outcome'];
   reason?: string;
   waiting_step?: string;
@@ -80,15 +79,14 @@ async function generate(t: ExecutionContext, seed: number, action_count = ACTION
   const jobs: Job[] = [];
   let now = 0;
 
-  const isOpen = ({ state }: Job): boolean => state !== 'dead' && state !== 'settled' && state !== 'unlisted';
+  const isOpen = ({ state }: Job): boolean => state !== 'dead' && state !== 'settled';
   function end(job: Job, outcome: Job['outcome']): void {
-    if (isOpen(job)) Object.assign(job, { state: job.is_due ? 'settled' : 'unlisted', outcome, ended: now });
-    if (job.state !== 'unlisted') return;
-    // A message that is not due enters the history once all groups have aborted it, or all have purged it.
+    if (isOpen(job)) Object.assign(job, { state: 'settled', outcome, ended: job.is_due ? now : 0 });
+    if (job.ended !== 0) return;
+    // A message that is not due comes first, until all groups have aborted it, or all have purged it.
     job.early_ends = [...(job.early_ends ?? []), outcome];
     const copies = jobs.filter(({ id }) => id === job.id);
-    if (copies.every(({ early_ends }) => early_ends?.includes(outcome)))
-      for (const copy of copies) Object.assign(copy, { state: 'settled', ended: now });
+    if (copies.every(({ early_ends }) => early_ends?.includes(outcome))) for (const copy of copies) copy.ended = now;
   }
   const withJob = (fits: (job: Job) => boolean, act: (job: Job) => Promise<unknown>) => async () => {
     if (jobs.some(fits)) await act(random.pick(jobs.filter(fits)));

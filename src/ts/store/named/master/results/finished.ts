@@ -7,7 +7,7 @@ import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { type MessageStatus, statusOf } from '../../replicated/leases/status.js';
 import { messageFilter } from '../methods/message_filter.js';
-import { type Place, placesOf } from './finished_order.js';
+import { type Place, placesOf, refAt } from './finished_order.js';
 import { type Report, type Reporter, sizeInPage } from './reports.js';
 
 /** A place that has no candidate counts as this much of a message, because it needs no read. */
@@ -34,7 +34,7 @@ export async function listFinished(
   let has_more = false;
   const { page_bytes_max, examined_finished_max } = context.limits;
   for (const place of placesOf(partition, group, request)) {
-    const ref = place.position === 0 ? undefined : partition.messages.get(place.position);
+    const ref = refAt(partition, place.position);
     const status = ref && isSelected(ref) ? finishedStatus(partition, group, ref, outcome, now) : undefined;
     const report = status && reporter.report(group, status);
     if (report !== undefined) bytes += sizeInPage(report, request);
@@ -67,6 +67,7 @@ export function finishedStatus(
   const shared = partition.shared?.first_copies.hasCopy(id) ? partition.messages.withId(id) : [ref];
   if (shared[0]?.position !== position) return undefined;
   const dead = was_dead ? group.dead.withId(id).at(-1) : undefined;
-  const status = statusOf(partition, group, id, { delayed: undefined, shared }, dead, now);
+  const delayed = partition.delayed.table.has(position) ? ref : undefined;
+  const status = statusOf(partition, group, id, { delayed, shared }, dead, now);
   return status?.outcome !== undefined && (wanted === '' || status.outcome === wanted) ? status : undefined;
 }

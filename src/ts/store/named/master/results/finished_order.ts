@@ -6,11 +6,17 @@ import type { ListMessagesRequest } from '../../../../protocol/messages.js';
 import { PositionSet } from '../../replicated/leases/collections/position_set.js';
 import type { EndLog } from '../../replicated/leases/end_log.js';
 import type { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
+import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 
 /** The cursor of a recorded end is its number plus this, which is above every position. */
 const FIRST_END_CURSOR = 2 ** 52;
 const LAST = Number.POSITIVE_INFINITY;
+/**
+ * The time of the places of messages that a group has ended before they were due, for which no time is stored. It precedes
+ * every real time. The times before it must stay above 0, which stands for no time in a request.
+ */
+const NOT_DUE_MS = 2;
 const NO_POSITIONS = new PositionSet();
 
 /** A place in the list. Places are ordered by `time_ms`, and then by `cursor`. */
@@ -21,8 +27,49 @@ export interface Place {
   readonly position: number;
 }
 
-/** Iterates over the places from the start of a page on. The partition must not change meanwhile. */
+/**
+ * Iterates over the places from the start of a page on. The partition must not change meanwhile. They also
+ * cover the messages that the group has ended, and that are still delayed for other groups.
+ */
 export function* placesOf(
+  partition: Partition,
+  group: LaneGroup | undefined,
+  request: ListMessagesRequest,
+): Generator<Place> {
+  if (group === undefined) return yield* historyPlaces(partition, group, request);
+  const { after, from_ms, descending } = request;
+  const is_at_start = after === 0 && from_ms === 0;
+  const is_before = is_at_start ? !descending : from_ms !== 0 && from_ms < NOT_DUE_MS;
+  if (from_ms === NOT_DUE_MS) {
+    yield* notDuePlaces(partition, group, after, descending);
+    if (!descending) yield* historyPlaces(partition, group, { ...request, after: 0, from_ms: 0 });
+    return;
+  }
+  if (is_before && !descending) yield* notDuePlaces(partition, group, 0, false);
+  yield* historyPlaces(partition, group, request);
+  if (!is_before && descending) yield* notDuePlaces(partition, group, 0, true);
+}
+
+/** The message at a place. */
+export function refAt({ messages, delayed }: Partition, position: number): MessageRef | undefined {
+  return position === 0 ? undefined : (messages.get(position) ?? delayed.table.get(position));
+}
+
+function* notDuePlaces(
+  { delayed, control }: Partition,
+  group: LaneGroup,
+  after: number,
+  descending: boolean,
+): Generator<Place> {
+  if (!group.control?.aborted_delay_count && control?.purged_delays.of(group.entry.group_id) === undefined) return;
+  const start = descending ? (after || LAST) - 1 : after + 1;
+  for (const { id, position } of delayed.table.select(start, descending ? -1 : 1, NO_POSITIONS, false)) {
+    const has_ended = group.hasPurgedDelayed(position) || group.control?.isAborted(id);
+    yield { time_ms: NOT_DUE_MS, cursor: position, position: has_ended ? position : 0 };
+  }
+}
+
+function* historyPlaces(
   partition: Partition,
   group: LaneGroup | undefined,
   request: ListMessagesRequest,

@@ -6,7 +6,7 @@ import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { refInState, sourcesOf } from '../methods/browse.js';
 import { messageFilter } from '../methods/message_filter.js';
-import { placesOf } from '../results/finished_order.js';
+import { placesOf, refAt } from '../results/finished_order.js';
 
 /** How far a search has come. */
 export interface Progress {
@@ -73,7 +73,7 @@ export class Candidates {
     const { through_ms, descending } = request;
     for (const { cursor, time_ms, position } of placesOf(partition, group, request)) {
       if (this.has_more || (through_ms !== 0 && (descending ? time_ms < through_ms : time_ms > through_ms))) return;
-      const ref = position === 0 ? undefined : partition.messages.get(position);
+      const ref = refAt(partition, position);
       this.#add(cursor, time_ms, ref && mayHaveFinished(partition, group, ref) ? ref : undefined);
     }
   }

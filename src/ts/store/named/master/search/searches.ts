@@ -16,6 +16,7 @@ import { checkListing, statusAt, waitsAt } from '../methods/browse.js';
 import { reserveReply } from '../methods/reply_room.js';
 import { readLastErrors } from '../results/dead_letter_search.js';
 import { finishedStatus } from '../results/finished.js';
+import { refAt } from '../results/finished_order.js';
 import { type Report, type Reporter, sizeInPage } from '../results/reports.js';
 import { optionalHash } from '../workflows/names.js';
 import { Candidates, type Progress } from './candidates.js';
@@ -154,7 +155,7 @@ export class Searches {
   async #report({ target, request, state, wait_hash }: Search, position: number): Promise<Report | undefined> {
     const [partition, group] = this.#find(target);
     const now = this.#context.now(this.#context.paxosGroupOf(target));
-    const ref = partition.messages.get(position);
+    const ref = refAt(partition, position);
     const status =
       state === 'settled'
         ? ref && finishedStatus(partition, group, ref, request.outcome, now)
