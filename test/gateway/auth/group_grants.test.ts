@@ -59,7 +59,8 @@ test('a grant for one group gives no access to the other groups', async (t) => {
   ];
   for (const grant of invalid) {
     const { body } = await api.call(ADMIN, 'POST /v1/keys', { name: 'invalid', grants: [grant] });
-    like(t, body, { code: 'invalid_argument', field: 'grants' }, JSON.stringify(grant));
+    const field = 'group' in grant ? 'grants[0].group' : 'grants[0].queues';
+    like(t, body, { code: 'invalid_argument', field }, JSON.stringify(grant));
   }
 });
 

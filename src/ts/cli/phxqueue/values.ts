@@ -3,17 +3,11 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import { asChoice } from '../../common/options/option_values.js';
 import { KEY_BYTES_MAX } from '../../common/queue_api/api_limits.js';
+import { parseSize } from '../../common/text/size.js';
 import { parseDuration, TIME_UNITS } from '../../common/time/duration.js';
 import { parseInstant } from './times.js';
 
 export { integerParser } from '../../common/options/integer_parsers.js';
-
-const UNIT_BYTES: Readonly<Record<string, number>> = {
-  ...{ '': 1, b: 1, kb: 1e3, mb: 1e6, gb: 1e9, tb: 1e12 },
-  ...{ kib: 2 ** 10, mib: 2 ** 20, gib: 2 ** 30, tib: 2 ** 40 },
-  // As in Kubernetes. Docker's "2g" is 7% more, so a budget that is copied from there stays within its limit.
-  ...{ k: 1e3, m: 1e6, g: 1e9, t: 1e12, ki: 2 ** 10, mi: 2 ** 20, gi: 2 ** 30, ti: 2 ** 40 },
-};
 
 /** Parses `500ms`, `30s`, `1.5h`, `1h30m` or `7d` into milliseconds. Only 0 needs no unit. */
 export function parseDurationOption(text: string): number {
@@ -24,9 +18,8 @@ export function parseDurationOption(text: string): number {
 
 /** Parses `4096`, `64KiB`, `10GB`, `2Gi` or `2G` into bytes. */
 export function parseBytes(text: string): number {
-  const [, number, unit = ''] = /^(\d+(?:\.\d+)?) ?([a-z]*)$/.exec(text.toLowerCase()) ?? [];
-  const bytes = Math.round(Number(number) * Number(UNIT_BYTES[unit]));
-  if (!Number.isSafeInteger(bytes)) throw new InvalidArgumentError('Write a size such as 4096, 64KiB, 500MB or 10GiB.');
+  const bytes = parseSize(text);
+  if (bytes === null) throw new InvalidArgumentError('Write a size such as 4096, 64KiB, 500MB or 10GiB.');
   return bytes;
 }
 

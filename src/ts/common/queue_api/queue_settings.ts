@@ -202,6 +202,12 @@ export const OVERRIDABLE_SETTINGS = EDITABLE_SETTINGS.filter(
   (setting): setting is Named<EditableSetting, GroupSettingName> => setting.scope === 'group',
 );
 
+/**
+ * The retries of a group that pushes, which replace the queue's. They last about three days, because the queue's would
+ * make dead letters during every deployment of the receiver. Replicas apply them, so they must never change.
+ */
+export const PUSH_RETRIES = { max_attempts: 100, backoff_min_ms: 1_000, backoff_max_ms: 3_600_000 };
+
 /** Builds an object with one property for each of these settings. The caller states the types of the values. */
 export function bySetting<Result>(
   settings: readonly Named<Setting>[],

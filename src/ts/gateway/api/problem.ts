@@ -99,6 +99,8 @@ export const Problem = Type.Object(
     retryable: Type.Boolean({ description: 'Whether the same request may succeed later.' }),
     outcome_unknown: Type.Boolean({ description: 'Whether the request may have taken effect.' }),
     field: Type.Optional(Type.String({ description: 'The invalid field, such as `messages[2].key`.' })),
+    minimum: Type.Optional(Type.Number({ description: 'May be set if `field` is too small: its lowest value.' })),
+    maximum: Type.Optional(Type.Number({ description: 'May be set if `field` is too large: its highest value.' })),
     down_store: Type.Optional(
       Type.Integer({ description: "The store that is down. The queue's partitions in other stores still work." }),
     ),
@@ -130,6 +132,16 @@ export class ApiError extends Error {
     this.name = 'ApiError';
     this.code = code;
     this.field = field;
+  }
+}
+
+/** The refusal of a number that lies outside the range of its field. */
+export class OutOfRangeError extends ApiError {
+  readonly limit: Pick<Problem, 'minimum' | 'maximum'>;
+
+  constructor(field: string, side: 'minimum' | 'maximum', limit: number) {
+    super('invalid_argument', `${field} must be at ${side === 'minimum' ? 'least' : 'most'} ${limit}`, field);
+    this.limit = { [side]: limit };
   }
 }
 
@@ -219,6 +231,8 @@ export function problemOf(
   if (error instanceof QueueExistsError) {
     return { ...problem(error.code, error.message, false, error.field), differences: error.differences };
   }
+  if (error instanceof OutOfRangeError)
+    return { ...problem(error.code, error.message, false, error.field), ...error.limit };
   if (error instanceof ApiError) return problem(error.code, error.message, false, error.field);
   if (error instanceof PartlyStoredError) {
     return { ...problem('partly_stored', error.message, true), results: error.results };

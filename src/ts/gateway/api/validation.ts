@@ -3,7 +3,7 @@ import { nearestName } from '../../common/options/nearest.js';
 import { asBoolean, asChoice, asNumber, isRecord } from '../../common/options/option_values.js';
 import { describeType } from '../../common/text/describe.js';
 import { NAME_RULE } from './fields.js';
-import { ApiError, invalidField, memberPath } from './problem.js';
+import { ApiError, invalidField, memberPath, OutOfRangeError } from './problem.js';
 import { type TObject, Type } from './schema.js';
 
 /**
@@ -163,6 +163,8 @@ function explain(violation: Violation, noun: string): ApiError {
   if (keyword === 'maxItems') {
     return new ApiError('request_too_large', `${path} may have at most ${params['limit']} elements`, path);
   }
+  if (keyword === 'minimum' || keyword === 'maximum')
+    return new OutOfRangeError(path, keyword, Number(params['limit']));
   return invalidField(path, ruleOf(violation));
 }
 

@@ -165,7 +165,7 @@ export function keyRoutes({ cache, connection, clock }: ClusterKeys): Route[] {
         const caller = callerOf(call);
         const created_by = idOf(caller.key);
         if (!isSecret(secret)) throw invalidField('secret', SECRET_RULE);
-        for (const grant of call.body.grants) checkGrant(grant);
+        for (const [at, grant] of call.body.grants.entries()) checkGrant(grant, `grants[${at}]`);
         const grants = call.body.grants.map(storedGrant);
         // 0 would mean that the key never expires.
         const expires_at_ms = typeof expires_at === 'string' ? Math.max(1, parseInstant(expires_at, 'expires_at')) : 0;

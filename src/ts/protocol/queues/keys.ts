@@ -96,16 +96,20 @@ export function allows(grants: readonly Grant[], right: Right | 'any', queue?: s
 }
 
 /** Throws `invalid_argument` unless a grant is valid. */
-export function checkGrant({ right, queues, group }: GrantTerms): void {
+export function checkGrant({ right, queues, group }: GrantTerms, path = 'grant'): void {
   checkArgument(RIGHTS.includes(right as Right), `a right must be one of ${RIGHTS.join(', ')}`);
   checkArgument(
     queues === '*' || isValidName(queues.replace(/\*$/, '')),
     'the queues of a grant must be a name, a prefix followed by "*", or "*" alone',
-    'grants',
+    `${path}.queues`,
   );
   if (group === undefined) return;
-  checkArgument(right === 'read' || right === 'receive', 'only a grant of read or receive may name a group', 'grants');
-  checkArgument(isValidName(group), 'the group of a grant must be the name of one group', 'grants');
+  checkArgument(
+    right === 'read' || right === 'receive',
+    'only a grant of read or receive may name a group',
+    `${path}.group`,
+  );
+  checkArgument(isValidName(group), 'the group of a grant must be the name of one group', `${path}.group`);
 }
 
 /** Throws `invalid_argument` unless the fields that the creator of a key chooses are valid. */

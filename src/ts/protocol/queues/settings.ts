@@ -5,6 +5,7 @@ import {
   bySetting,
   type GroupSettingName,
   OVERRIDABLE_SETTINGS,
+  PUSH_RETRIES,
   SETTINGS,
   type SettingName,
 } from '../../common/queue_api/queue_settings.js';
@@ -22,12 +23,6 @@ export const DEFAULT_SETTINGS: Readonly<QueueSettings> = {
   adopted_defaults: [],
   has_new_defaults: false,
 };
-
-/**
- * The retries of a group that pushes, which replace the queue's. They last about three days, because the queue's would
- * make dead letters during every deployment of the receiver. Replicas apply them, so they must never change.
- */
-const PUSH_RETRIES = { max_attempts: 100, backoff_min_ms: 1_000, backoff_max_ms: 3_600_000 };
 
 /** The tag that holds a queue's SQS attributes. AWS reserves the prefix `aws:`, so no SQS client has such a tag. */
 export const SQS_TAG = 'aws:sqs';

@@ -167,6 +167,8 @@ export interface GroupInfo extends GroupSettings {
   readonly pushes?: boolean;
   /** Set if the group gets only the messages of these kinds. */
   readonly kinds?: readonly string[];
+  /** Set if the group overrides settings of its queue: their names in the HTTP API, such as `lease_ms`. */
+  readonly overridden?: readonly string[];
   /** Set while a partition holds the whole group: when the last such hold ends. */
   readonly heldUntil?: Date;
   /** Set while tenants have holds: their number, summed over the partitions. */

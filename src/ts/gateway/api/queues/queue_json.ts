@@ -55,6 +55,10 @@ export const GROUP_FIELDS = {
       type: ['array', 'null'],
       description: 'Set if the group gets only these kinds.',
     }),
+    overridden: Type.Array(Type.String(), {
+      type: ['array', 'null'],
+      description: 'Set if the group overrides settings of its queue: their names.',
+    }),
     held_until: instant('Set while a partition holds the whole group: when the last such hold ends.'),
     held_tenants: Type.Integer({
       description: 'Set while tenants have holds: their number, summed over the partitions.',
@@ -205,12 +209,14 @@ export function queueJson(queue: QueueEntry, counts: Counts): Static<typeof Queu
 /** Converts a group. */
 export function groupJson(queue: QueueEntry, group: GroupEntry, counts: Counts): Static<typeof Group> {
   const { name, paused, uses_cursors } = group;
+  const overridden = group.overrides?.fields ?? [];
   return {
     name,
     consumes_by: uses_cursors ? 'cursor' : 'lease',
     paused,
     ...(group.push !== undefined && { pushes: true }),
     ...(group.kinds.length > 0 && { kinds: group.kinds }),
+    ...(overridden.length > 0 && { overridden: overridden.toSorted() }),
     ...settingsJson<Pick<SettingsJson, GroupSettingName>>(OVERRIDABLE_SETTINGS, settingsOf(queue, group)),
     ...(counts instanceof QueueError
       ? { counts_error: problemOf(counts) }

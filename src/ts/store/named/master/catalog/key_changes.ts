@@ -34,6 +34,8 @@ export function createKey(keys: KeyTable, key: KeyEntry, now_ms: number): KeyEnt
     throw new QueueError(
       'key_exists',
       `key ${namesake.id} has the name "${entry.name}": revoke it, or use another name`,
+      false,
+      'name',
     );
   }
   if (unrevoked.length >= KEYS_MAX && entry.created_by !== '') {

@@ -1,4 +1,5 @@
 import { cutText } from '../../../../common/text/error_text.js';
+import { formatDuration } from '../../../../common/time/duration.js';
 import { DELAY_MS_MAX } from '../../../../protocol/limits.js';
 import type {
   AbortRequest,
@@ -171,7 +172,7 @@ export class StatusMethods {
     checkInteger('deliver_at_ms', deliver_at_ms, 0);
     checkArgument(
       deliver_at_ms <= wall_ms + DELAY_MS_MAX,
-      `deliver_at must be at most ${DELAY_MS_MAX} ms ahead`,
+      `deliver_at must be at most ${formatDuration(DELAY_MS_MAX)} ahead`,
       'deliver_at',
     );
     const name_hash = optionalHash('waiting_step', request.waiting_step);
