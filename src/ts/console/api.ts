@@ -15,20 +15,22 @@ export interface Problem {
   readonly detail: string;
   readonly outcome_unknown: boolean;
   readonly field?: string;
+  readonly minimum?: number;
+  readonly maximum?: number;
 }
 
 /** A failed request, with a message for the user. */
 export class RequestError extends Error {
   readonly code: string;
-  /** The field of the request that the server has refused. */
-  readonly field: string | undefined;
+  readonly problem: Problem;
 
-  constructor({ code, detail, outcome_unknown, field }: Problem) {
+  constructor(problem: Problem) {
+    const { code, detail, outcome_unknown } = problem;
     super(
       sentence(detail) + (outcome_unknown ? ' The request may have taken effect: check before you repeat it.' : ''),
     );
     this.code = code;
-    this.field = field;
+    this.problem = problem;
   }
 }
 
@@ -57,6 +59,8 @@ interface RequestOptions {
   /** A dry run changes nothing, but may take as long as a change. */
   readonly is_dry_run?: boolean;
   readonly headers?: Readonly<Record<string, string>>;
+  /** Is told the status of a successful reply. */
+  readonly onStatus?: (status: number) => void;
 }
 
 /** Whether a GET of a path finds something. */
@@ -68,6 +72,18 @@ export async function exists(path: string): Promise<boolean> {
     if (error instanceof RequestError && error.code.endsWith('not_found')) return false;
     throw error;
   }
+}
+
+/** Creates a queue, and resolves to false if there already is one with this name. The server leaves that one as it is. */
+export async function createQueue(name: string, settings: object): Promise<boolean> {
+  let is_new = false;
+  const onStatus = (status: number): void => {
+    is_new = status === 201;
+  };
+  await request('PUT', queuePath(name), settings, { onStatus }).catch((error: unknown) => {
+    if (!(error instanceof RequestError && error.code === 'queue_exists')) throw error;
+  });
+  return is_new;
 }
 
 /** Sends a request to a path below `/v1/`. Rejects with RequestError. A refused key or renewal ends the session. */
@@ -103,7 +119,10 @@ export async function request<Reply>(
     throw new RequestError({ code: 'no_reply', detail: `${location.host} does not answer`, outcome_unknown: is_write });
   }
   const had_wrong_time = stamp?.correctClock(response.headers) ?? false;
-  if (response.ok) return JSON.parse(text || 'null');
+  if (response.ok) {
+    options.onStatus?.(response.status);
+    return JSON.parse(text || 'null');
+  }
   // A proxy's error page is no problem document.
   const problem: Problem = response.headers.get('content-type')?.includes('problem+json')
     ? JSON.parse(text)

@@ -38,6 +38,11 @@ export function reloadAll(): void {
   revision.set(revision.value + 1);
 }
 
+/** A number that changes with each `reloadAll`. */
+export function useRevision(): number {
+  return useShared(revision);
+}
+
 /** Calls `load` whenever `name` changes, and polls while the tab is visible. A null name loads nothing. */
 export function useResource<Data>(
   name: string | null,
@@ -45,7 +50,7 @@ export function useResource<Data>(
   { poll_ms = POLL_MS, keeps_data = false }: ResourceOptions = {},
 ): Resource<Data> {
   const [result, setResult] = useState<Resource<Data> & { readonly name?: string }>({});
-  const current_revision = useShared(revision);
+  const current_revision = useRevision();
   useEffect(() => {
     if (name === null) return undefined;
     let is_current = true;

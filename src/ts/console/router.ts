@@ -25,7 +25,7 @@ export function linkWith(changes: Query): string {
 
 /** Shows a view. With `replace`, the browser's Back button skips the current one. */
 export function go(link: string, { replace = false } = {}): void {
-  history[replace ? 'replaceState' : 'pushState'](null, '', link);
+  history[replace || link === location.hash ? 'replaceState' : 'pushState'](null, '', link);
   place.set(readPlace());
 }
 

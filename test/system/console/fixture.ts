@@ -1,10 +1,13 @@
 /** Drives the console in Chromium. All tests of a file share one browser. */
+import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
+import { createServer } from 'node:http';
 import { createRequire } from 'node:module';
 import test, { type ExecutionContext } from 'ava';
 import type { AxeResults } from 'axe-core';
 import type { Browser, BrowserContextOptions, Locator, Page } from 'playwright-core';
 import { CHROMIUM, launchBrowser } from '../../../harness/browser.js';
+import { freePorts } from '../../../harness/free_ports.js';
 import type { TestProvider } from '../../../harness/oidc_provider.js';
 import { ServeCluster, type ServeClusterOptions } from '../../../harness/serve_cluster.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
@@ -46,6 +49,15 @@ export async function serve(t: ExecutionContext, options?: ServeClusterOptions):
   const cluster = await ServeCluster.start(options);
   t.teardown(() => cluster.close());
   return cluster;
+}
+
+/** Starts a receiver of pushes that accepts every request, and resolves to its URL. */
+export async function startReceiver(t: ExecutionContext): Promise<string> {
+  const server = createServer((_, response) => response.end());
+  const [port] = await freePorts(1);
+  await once(server.listen(port, '127.0.0.1'), 'listening');
+  t.teardown(() => server.close().closeAllConnections());
+  return `http://127.0.0.1:${port}/hook`;
 }
 
 /** One node for all tests of a file. Its `url` is set once the tests run. */

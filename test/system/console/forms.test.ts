@@ -3,9 +3,7 @@ import type { Locator } from 'playwright-core';
 import { KIND_HEADER } from '../../../src/ts/common/queue_api/message_fields.js';
 import { like } from '../../support/like.js';
 import { assertEventually } from '../../support/waiting.js';
-import { browserTest, PHONE, sharedNode, Tab } from './fixture.js';
-
-const LAPTOP = { viewport: { width: 1366, height: 650 } };
+import { browserTest, sharedNode, startReceiver, Tab } from './fixture.js';
 
 const { url, api, fill, handle } = sharedNode({ args: ['--test-clock'] });
 
@@ -74,26 +72,6 @@ browserTest('a cluster that cannot count a replay yet can still replay', async (
   like(t, await counts('uncounted'), { ready: 1 });
 });
 
-browserTest('a wrong value shows at its field, which gets the focus', async (t) => {
-  await fill('settings', [job('mail')]);
-  for (const screen of [LAPTOP, PHONE]) {
-    const tab = await Tab.open(t, url(), 'queues/settings/settings', screen);
-    for (const [name, value, problem] of [
-      ['max_attempts', 'abc', /must be a number\.$/],
-      ['lease_ms', '2d', /^Lease must be at most 12h\.$/],
-    ] as const) {
-      await tab.press('Edit');
-      await input(tab, name).fill(value);
-      await tab.press('Save');
-      const error = tab.page.locator(`[name="${name}"][aria-invalid=true]:focus + [role=alert]`);
-      t.regex((await error.textContent()) ?? '', problem);
-      const { y = -1, height = 0 } = (await error.boundingBox()) ?? {};
-      t.true(y >= 0 && y + height <= screen.viewport.height);
-      await tab.press('Cancel');
-    }
-  }
-});
-
 browserTest('a dialog neither replaces nor brings back what has changed since it opened', async (t) => {
   const [push, schedule] = ['queues/stale/groups/default/push', 'queues/stale/schedules/nightly'];
   await api('PUT', 'queues/stale', {});
@@ -137,4 +115,66 @@ browserTest('a message is sent with its kind, found by a pasted text, and Back c
   await tab.page.getByLabel('Search the messages').fill('ORD-1 ');
   await tab.press('Search');
   await tab.sees('Found 1 message.');
+});
+
+browserTest("a cleared override is gone, also if it equals the queue's value, or if the group pushes", async (t) => {
+  const path = 'queues/cleared/groups/default';
+  await api('PUT', 'queues/cleared', { lease_ms: 60_000, max_attempts: 7 });
+  await api('PATCH', path, { lease_ms: 60_000, max_attempts: 3 });
+  await api('PUT', `${path}/push`, { url: await startReceiver(t) });
+  const tab = await Tab.open(t, url(), 'queues/cleared/settings');
+  await tab.card('Overridden by the group default').getByText('Lease').waitFor();
+  await tab.visit(path);
+  await tab.press('Edit settings');
+  const names = ['lease_ms', 'max_attempts', 'backoff_max_ms'];
+  t.deepEqual(await Promise.all(names.map((name) => input(tab, name).inputValue())), ['1m', '3', '']);
+  t.is(await input(tab, 'max_attempts').getAttribute('placeholder'), '100');
+  await tab.submit('Save', { Lease: '', 'Maximum attempts': '' });
+  await tab.confirms('Saved the settings.');
+  const { groups } = await api('PATCH', 'queues/cleared', { lease_ms: 90_000 });
+  like(t, groups[0], { lease_ms: 90_000, max_attempts: 100, overridden: undefined });
+});
+
+browserTest('a queue that someone else creates at the same moment is not reported as new', async (t) => {
+  const tab = await Tab.open(t, url());
+  await tab.page.route(/queues\/raced$/, async (route) => {
+    if (route.request().method() === 'PUT') await api('PUT', 'queues/raced', {});
+    await route.continue();
+  });
+  await tab.press('New queue');
+  await tab.submit('Create', { Name: 'raced' });
+  await tab.sees('There already is a queue raced.');
+  t.is(await input(tab, 'name').getAttribute('aria-invalid'), 'true');
+});
+
+browserTest('the results of a search show an abort, also that of a delayed message in one group', async (t) => {
+  await fill('found', [{ body: 'ORD-1' }, { body: 'ORD-2', delay_ms: 86_400_000 }], { groups: ['default', 'audit'] });
+  const tab = await Tab.open(t, url(), 'queues/found/search?contains=ORD');
+  await tab.press('Abort all matching');
+  await tab.submit('Abort');
+  await assertEventually(t, () => tab.rows('Search results').filter({ hasText: 'Aborted' }).count(), 2);
+  await fill('found', [{ body: 'ORD-3' }]);
+  await tab.press('Refresh');
+  await tab.sees('Found 3 messages.');
+});
+
+browserTest('a schedule gets a kind and names the zone of its runs, and the focus stays in the view', async (t) => {
+  const tab = await Tab.open(t, url(), '', { timezoneId: 'Asia/Tokyo' });
+  const focused = () => tab.page.evaluate('document.activeElement.tagName');
+  await tab.press('New queue');
+  await tab.submit('Create', { Name: 'zoned' });
+  await tab.sees('Add a group');
+  await assertEventually(t, focused, 'MAIN');
+  await tab.follow('Schedules');
+  await tab.press('New schedule');
+  await tab.submit('Save', { Name: 'yearly', When: '0 3 1 1 *', 'Time zone': 'UTC', Body: '1', Kind: 'mail' });
+  await tab.sees('Next run (Asia/Tokyo)');
+  await tab.row('Schedules', '01-01 12:00:00').waitFor();
+  like(t, await api('GET', 'queues/zoned/schedules/yearly'), { message: { headers: { [KIND_HEADER]: 'mail' } } });
+  await tab.press('Delete');
+  await tab.submit('Delete', { 'to confirm': 'yearly' });
+  await tab.sees('No schedules');
+  await assertEventually(t, focused, 'MAIN');
+  await tab.visit('?search=zoned+');
+  await tab.row('Queues', 'zoned').waitFor();
 });

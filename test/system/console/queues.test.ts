@@ -14,8 +14,6 @@ browserTest('a message is sent, fails, is found by its key, is redriven, and is 
   await tab.press('New queue');
   await tab.submit('Create', { Name: 'payments' });
   await tab.row('Groups', 'default').waitFor();
-  // The dialog has first checked that the name is free.
-  t.regex(tab.problems.splice(0).join(), /^[^,]* 404 [^,]*$/);
   await api('PATCH', 'queues/payments', { max_attempts: 1, lease_ms: HOUR_MS });
   await tab.press('Send a message');
   const body = '{"id":9007199254740993,"amount":10.50}';

@@ -19,6 +19,7 @@ export function ContentFields(props: {
       <TextArea
         label={is_binary ? 'Body (base64)' : 'Body'}
         name="body"
+        api_fields="body_base64"
         rows={4}
         placeholder='{"hello": "world"}'
         hint="By default, workers need JSON: enter null instead of nothing."

@@ -1,7 +1,9 @@
 /** Modal dialogs. The browser's own dialog element traps the focus, closes on Escape and returns the focus. */
 import type { ComponentChildren, JSX } from 'preact';
-import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { keepFocusInView } from '../focus.js';
 import { reloadAll } from '../resource.js';
+import { session } from '../session.js';
 import { SharedState, useShared } from '../shared_state.js';
 import { announce, CopyButton, Notice } from './feedback.js';
 import { type FieldReader, onSubmit, readerOf, VERBATIM } from './fields.js';
@@ -31,6 +33,7 @@ export function DialogHost(): JSX.Element {
     else if (dialog.current?.open) dialog.current.querySelector('button')?.focus();
     else dialog.current?.showModal();
   }, [element]);
+  useEffect(keepFocusInView, []);
   // The close event is queued, so it can arrive after the next dialog has opened.
   const onClose = (): void => void (dialog.current?.open || closeDialog());
   return (
@@ -49,6 +52,8 @@ export interface FormDialogProps {
   readonly confirm_name?: string | undefined;
   /** Keeps the user from submitting the form. */
   readonly is_waiting?: boolean;
+  /** Why the server would refuse the form as it is now. */
+  readonly refusal?: Error | undefined;
   /** Is told of each change of a field. */
   readonly onInput?: (field: FieldReader) => void;
   /** Resolves to the text that confirms the action, or to the dialog's next content. */
@@ -58,7 +63,7 @@ export interface FormDialogProps {
 
 /** A form in a dialog. If the action fails, the dialog shows the error and keeps the input. */
 export function FormDialog(props: FormDialogProps): JSX.Element {
-  const { title, verb, confirm_name, is_waiting = false, onInput, submit, children } = props;
+  const { title, verb, confirm_name, is_waiting = false, refusal, onInput, submit, children } = props;
   const [typed, setTyped] = useState('');
   const [is_busy, setBusy] = useState(false);
   const [error, setError] = useState<FormError>();
@@ -66,13 +71,22 @@ export function FormDialog(props: FormDialogProps): JSX.Element {
   useLayoutEffect(() => {
     if (error !== undefined) form.current?.querySelector('.notice[role=alert]')?.scrollIntoView({ block: 'nearest' });
   }, [error]);
+  useLayoutEffect(() => {
+    if (refusal === undefined) return undefined;
+    const found = formErrorOf(form.current, refusal);
+    // The error of a failed action says how far that has come, so it stays.
+    setError((old) => old ?? found);
+    return () => setError((old) => (old === found ? undefined : old));
+  }, [refusal]);
   const can_submit = !is_waiting && (confirm_name === undefined || typed === confirm_name);
   const run = async (field: FieldReader): Promise<void> => {
     if (is_busy || !can_submit) return;
-    const own = content.value;
+    const [own, user] = [content.value, currentUser()];
     setBusy(true);
     try {
       const result = await submit(field);
+      // A result, such as a secret, is only for the user who has asked for it.
+      if (user !== currentUser()) return;
       if (typeof result !== 'string') return openDialog(result);
       if (content.value === own) closeDialog();
       announce(result);
@@ -121,6 +135,26 @@ export function FormDialog(props: FormDialogProps): JSX.Element {
   );
 }
 
+function currentUser(): string | undefined {
+  const { value } = session;
+  return value.state === 'signed_in' ? (value.person?.subject ?? value.key?.id ?? '') : undefined;
+}
+
+/** A dialog that only informs. */
+export function InfoDialog({ title, children }: { title: string; children: ComponentChildren }): JSX.Element {
+  return (
+    <div class="form">
+      <h2 id="dialog-title">{title}</h2>
+      {children}
+      <div class="actions">
+        <button type="button" class="primary" onClick={closeDialog}>
+          Done
+        </button>
+      </div>
+    </div>
+  );
+}
+
 /** A button that opens a dialog. */
 export function DialogButton(
   props: { dialog: JSX.Element } & JSX.ButtonHTMLAttributes<HTMLButtonElement>,
@@ -132,18 +166,12 @@ export function DialogButton(
 /** Shows a secret that the server reveals only once. */
 export function SecretDialog({ title, secret }: { title: string; secret: string }): JSX.Element {
   return (
-    <div class="form">
-      <h2 id="dialog-title">{title}</h2>
+    <InfoDialog title={title}>
       <p>Store the secret now. The cluster cannot show it again.</p>
       <div class="command">
         <code>{secret}</code>
         <CopyButton text={secret} what="secret" />
       </div>
-      <div class="actions">
-        <button type="button" class="primary" onClick={closeDialog}>
-          Done
-        </button>
-      </div>
-    </div>
+    </InfoDialog>
   );
 }

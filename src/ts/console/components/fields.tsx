@@ -1,6 +1,7 @@
 /** The inputs of forms, and how a form is read. */
 import type { JSX } from 'preact';
 import { useContext, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { FieldError } from '../field_error.js';
 import { formatTime, TIME_ZONE } from '../format.js';
 import { FormErrorContext } from './form_error.js';
 
@@ -21,19 +22,32 @@ export function onSubmit(handle: (field: FieldReader) => unknown): (event: JSX.T
   };
 }
 
+/** Reads the input `name`, whose text becomes a segment of a URL. */
+export function nameIn(field: FieldReader): string {
+  const name = field('name').trim();
+  // The browser would drop such a segment, and send the request to another route.
+  if (['', '.', '..'].includes(name)) throw new FieldError('name', 'Enter a name that does not begin with a dot.');
+  return name;
+}
+
+interface FieldProps {
+  readonly label: string;
+  readonly hint?: string;
+  /** The fields of the request that get the input's value, if they differ from its name. Spaces separate them. */
+  readonly api_fields?: string;
+}
+
 /** The attributes of an input whose text the browser must not correct or complete. */
 export const VERBATIM = { autocomplete: 'off', autocapitalize: 'off', spellcheck: false } as const;
 
 /** A labelled text input. Other attributes go to the input. */
-export function Field(
-  props: { label: string; hint?: string } & JSX.InputHTMLAttributes<HTMLInputElement>,
-): JSX.Element {
-  const { label, hint, ...input } = props;
+export function Field(props: FieldProps & JSX.InputHTMLAttributes<HTMLInputElement>): JSX.Element {
+  const { label, hint, api_fields, ...input } = props;
   const error = useErrorOf(input.name);
   return (
     <label class="field">
       <span>{label}</span>
-      <input {...VERBATIM} aria-invalid={error && true} {...input} />
+      <input {...VERBATIM} data-fields={api_fields} aria-invalid={error && true} {...input} />
       {error}
       {hint && <small>{hint}</small>}
     </label>
@@ -65,15 +79,13 @@ export function TimeField({
 }
 
 /** A labelled input for several lines. Other attributes go to the text area. */
-export function TextArea(
-  props: { label: string; hint?: string } & JSX.TextareaHTMLAttributes<HTMLTextAreaElement>,
-): JSX.Element {
-  const { label, hint, ...area } = props;
+export function TextArea(props: FieldProps & JSX.TextareaHTMLAttributes<HTMLTextAreaElement>): JSX.Element {
+  const { label, hint, api_fields, ...area } = props;
   const error = useErrorOf(area.name);
   return (
     <label class="field">
       <span>{label}</span>
-      <textarea rows={2} spellcheck={false} aria-invalid={error && true} {...area} />
+      <textarea rows={2} spellcheck={false} data-fields={api_fields} aria-invalid={error && true} {...area} />
       {error}
       {hint && <small>{hint}</small>}
     </label>
@@ -110,13 +122,12 @@ export function Choice(props: {
   );
 }
 
-/** The form's error, if it concerns the input with this name. That input must precede it, and gets the focus. */
-function useErrorOf(name: unknown): JSX.Element | undefined {
+/** The form's error, if it concerns the input with this name. That input gets the focus. */
+export function useErrorOf(name: unknown): JSX.Element | undefined {
   const error = useContext(FormErrorContext);
   const alert = useRef<HTMLElement>(null);
   useLayoutEffect(() => {
-    const input = alert.current?.previousElementSibling;
-    if (input instanceof HTMLElement) input.focus();
+    alert.current?.closest('form')?.querySelector<HTMLElement>('[aria-invalid=true]')?.focus();
     alert.current?.scrollIntoView({ block: 'nearest' });
   }, [error]);
   if (error?.name === undefined || error.name !== name) return undefined;

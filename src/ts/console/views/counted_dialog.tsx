@@ -43,6 +43,7 @@ export function CountedDialog(props: CountedDialogProps): JSX.Element {
   const count = useDryRun(paths, selection);
   // A cluster below feature level 9 can replay, but has no dry run for that.
   const is_uncountable = count.error instanceof RequestError && count.error.code === 'upgrade_required';
+  const refusal = count.error instanceof RequestError && count.error.problem.field ? count.error : undefined;
   const submit = async (field: FieldReader): Promise<string | JSX.Element> => {
     const counts = await postToEach(paths, { ...selectionOf(field), ...optionsOf?.(field) });
     const text = `${done} ${plural(counts.count, noun)}.`;
@@ -53,13 +54,16 @@ export function CountedDialog(props: CountedDialogProps): JSX.Element {
       title={title}
       verb={verb}
       confirm_name={confirm_name}
-      is_waiting={count.data === undefined && !is_uncountable}
+      is_waiting={(count.data === undefined || count.error !== undefined) && !is_uncountable}
+      refusal={is_uncountable ? undefined : refusal}
       onInput={(field) => setSelection(selectionOf(field))}
       submit={submit}
     >
       {children}
       <div class="dry-run" aria-live="polite">
-        {!is_uncountable && <Loaded resource={count}>{(counts) => <DryRun action={action} counts={counts} />}</Loaded>}
+        {!is_uncountable && !refusal && (
+          <Loaded resource={count}>{(counts) => <DryRun action={action} counts={counts} />}</Loaded>
+        )}
       </div>
     </FormDialog>
   );

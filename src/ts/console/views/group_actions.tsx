@@ -45,20 +45,11 @@ export function GroupActions({ queue, group, children }: GroupProps & { children
           >
             Purge
           </DialogButton>
-          <DialogButton class="small" dialog={<DeleteGroup queue={queue} group={group} />}>
+          <DialogButton class="small" dialog={<DeleteDialog queue={queue} group={name} />}>
             Delete
           </DialogButton>
         </>
       )}
     </div>
-  );
-}
-
-function DeleteGroup({ queue, group: { name } }: GroupProps): JSX.Element {
-  const path = queuePath(queue, 'groups', name);
-  return (
-    <DeleteDialog subject={`the group ${name}`} queue={queue} path={path} next_path={queuePath(queue)}>
-      <p>This deletes the group with its backlog and its dead letters. It cannot be undone.</p>
-    </DeleteDialog>
   );
 }

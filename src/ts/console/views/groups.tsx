@@ -6,7 +6,7 @@ import { Charts } from '../components/charts.js';
 import { BlockedKeysBadge, CountTiles, countColumns, HoldBadges, sumCounts } from '../components/counts.js';
 import { DialogButton, FormDialog } from '../components/dialog.js';
 import { Badge, Empty, Loaded } from '../components/feedback.js';
-import { Choice, Field, type FieldReader } from '../components/fields.js';
+import { Choice, Field, type FieldReader, nameIn } from '../components/fields.js';
 import { Card } from '../components/layout.js';
 import { type Column, Count, Table } from '../components/table.js';
 import { FieldError } from '../field_error.js';
@@ -84,7 +84,7 @@ export function Groups({ queue: { name: queue, groups, pub_id, unmatched } }: { 
 
 function NewGroup({ queue, may_filter }: { queue: string; may_filter: boolean }): JSX.Element {
   const submit = async (field: FieldReader): Promise<string> => {
-    const name = field('name');
+    const name = nameIn(field);
     // For an existing group, the PUT would replace its filter.
     const { groups } = await request<Queue>('GET', queuePath(queue));
     if (groups.some((group) => group.name === name))
@@ -95,7 +95,7 @@ function NewGroup({ queue, may_filter }: { queue: string; may_filter: boolean })
   return (
     <FormDialog title={`Add a group to ${queue}`} verb="Add" submit={submit}>
       <p>Each group receives the messages of the queue, independently of the other groups.</p>
-      <Field label="Name" name="name" required />
+      <Field label="Name" name="name" api_fields="group" required />
       <Choice
         label="Start with"
         name="start"

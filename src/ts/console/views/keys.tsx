@@ -4,11 +4,11 @@ import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { RIGHTS } from '../../common/queue_api/rights.js';
 import { request } from '../api.js';
-import type { Key } from '../api_types.js';
+import type { Identity, Key } from '../api_types.js';
 import { clusterNow } from '../change_stamp.js';
 import { DialogButton, FormDialog, SecretDialog } from '../components/dialog.js';
-import { Badge, Empty, Loaded } from '../components/feedback.js';
-import { Field, type FieldReader, VERBATIM } from '../components/fields.js';
+import { Badge, Empty, Loaded, Notice } from '../components/feedback.js';
+import { Field, type FieldReader, useErrorOf, VERBATIM } from '../components/fields.js';
 import { PageTitle } from '../components/layout.js';
 import { Time } from '../components/message_cells.js';
 import { type Column, Pager, Table } from '../components/table.js';
@@ -16,7 +16,7 @@ import { formatNumber, parseDurationField, plural } from '../format.js';
 import { SLOW_POLL_MS, useGet } from '../resource.js';
 import { isPerson } from '../rights.js';
 import { linkWith, place } from '../router.js';
-import { session, signOut } from '../session.js';
+import { session, signIn, signOut } from '../session.js';
 
 const PAGE_SIZE = 25;
 const KEY_STATES = {
@@ -27,16 +27,21 @@ const KEY_STATES = {
 
 const ownKey = (): Key | null => (session.value.state === 'signed_in' && !isPerson() ? session.value.key : null);
 
+/** The names of the keys whose rights a person has. */
+const ownRoles = (): readonly string[] => (session.value.state === 'signed_in' && session.value.person?.keys) || [];
+const isOwnRole = ({ name, state }: Key): boolean => state === 'active' && ownRoles().includes(name);
+
 const COLUMNS: readonly Column<Key>[] = [
   {
     label: 'Key',
     kind: 'title',
-    cell: ({ id, name }) => (
+    cell: (key) => (
       <>
-        <strong>{name}</strong>
-        {id === ownKey()?.id && <Badge tone="info">Your key</Badge>}
+        <strong>{key.name}</strong>
+        {key.id === ownKey()?.id && <Badge tone="info">Your key</Badge>}
+        {isOwnRole(key) && <Badge tone="info">Your role</Badge>}
         <small>
-          <code>{id}</code>
+          <code>{key.id}</code>
         </small>
       </>
     ),
@@ -128,11 +133,11 @@ function NewKey(): JSX.Element {
     const lifetime_ms =
       field('lifetime') === '' ? null : parseDurationField(field('lifetime'), 'The lifetime', 'lifetime');
     const { name, secret } = await request<Key & { secret: string }>('POST', 'keys', {
-      name: field('name'),
-      grants: rows.map((row) => ({
-        right: field(`right-${row}`),
-        queues: field(`queues-${row}`).trim(),
-        group: field(`group-${row}`).trim() || undefined,
+      name: field('name').trim(),
+      grants: rows.map((_, at) => ({
+        right: field(`grants[${at}].right`),
+        queues: field(`grants[${at}].queues`).trim(),
+        group: field(`grants[${at}].group`).trim() || undefined,
       })),
       ...(lifetime_ms !== null && { expires_at: new Date(clusterNow() + lifetime_ms).toISOString() }),
       ...(field('rate') !== '' && { rate_per_s: Number(field('rate')) }),
@@ -144,10 +149,10 @@ function NewKey(): JSX.Element {
       <Field label="Name" name="name" required />
       <fieldset class="field">
         <legend>Rights</legend>
-        {rows.map((row) => (
+        {rows.map((row, at) => (
           <GrantInputs
             key={row}
-            row={row}
+            path={`grants[${at}]`}
             onRemove={rows.length > 1 ? () => setRows(rows.filter((each) => each !== row)) : null}
           />
         ))}
@@ -164,54 +169,95 @@ function NewKey(): JSX.Element {
         </div>
       </fieldset>
       <div class="field-grid">
-        <Field label="Lifetime" name="lifetime" placeholder="Unlimited" hint="For example 90d." />
-        <Field label="Requests per second" name="rate" type="number" step="any" min={0} placeholder="Unlimited" />
+        <Field
+          label="Lifetime"
+          name="lifetime"
+          api_fields="expires_at"
+          placeholder="Unlimited"
+          hint="For example 90d."
+        />
+        <Field
+          label="Requests per second"
+          name="rate"
+          api_fields="rate_per_s"
+          type="number"
+          step="any"
+          min={0}
+          placeholder="Unlimited"
+        />
       </div>
     </FormDialog>
   );
 }
 
-function GrantInputs({ row, onRemove }: { row: number; onRemove: (() => void) | null }): JSX.Element {
+function GrantInputs({ path, onRemove }: { path: string; onRemove: (() => void) | null }): JSX.Element {
   const [right, setRight] = useState('send');
+  const [queues_error, group_error] = [useErrorOf(`${path}.queues`), useErrorOf(`${path}.group`)];
   return (
-    <div class="grant">
-      <select
-        name={`right-${row}`}
-        aria-label="Right"
-        value={right}
-        onChange={(event) => setRight(event.currentTarget.value)}
-      >
-        {RIGHTS.map((each) => (
-          <option key={each} value={each}>
-            {each}
-          </option>
-        ))}
-      </select>
-      <input name={`queues-${row}`} aria-label="Queues" placeholder="Queues" required {...VERBATIM} />
-      {(right === 'read' || right === 'receive') && (
-        <input name={`group-${row}`} aria-label="Group" placeholder="All groups" {...VERBATIM} />
-      )}
-      {onRemove !== null && (
-        <button type="button" onClick={onRemove}>
-          Remove
-        </button>
-      )}
-    </div>
+    <>
+      <div class="grant">
+        <select
+          name={`${path}.right`}
+          aria-label="Right"
+          value={right}
+          onChange={(event) => setRight(event.currentTarget.value)}
+        >
+          {RIGHTS.map((each) => (
+            <option key={each} value={each}>
+              {each}
+            </option>
+          ))}
+        </select>
+        <input
+          name={`${path}.queues`}
+          aria-invalid={queues_error && true}
+          aria-label="Queues"
+          placeholder="Queues"
+          required
+          {...VERBATIM}
+        />
+        {(right === 'read' || right === 'receive') && (
+          <input
+            name={`${path}.group`}
+            aria-invalid={group_error && true}
+            aria-label="Group"
+            placeholder="All groups"
+            {...VERBATIM}
+          />
+        )}
+        {onRemove !== null && (
+          <button type="button" onClick={onRemove}>
+            Remove
+          </button>
+        )}
+      </div>
+      {queues_error ?? group_error}
+    </>
   );
 }
 
-function Revoke({ target: { id, name } }: { target: Key }): JSX.Element {
-  const is_own = id === ownKey()?.id;
+function Revoke({ target }: { target: Key }): JSX.Element {
+  const { id, name } = target;
+  const is_role = isOwnRole(target);
+  const ends_access = id === ownKey()?.id || (is_role && ownRoles().length === 1);
   const submit = async (): Promise<string> => {
     await request('DELETE', `keys/${id}`);
-    if (is_own) signOut();
+    if (ends_access) signOut(`You have revoked the key ${name}, which gave you access.`);
+    else if (is_role) signIn(await request<Identity>('GET', 'whoami'), null);
     return `Revoked the key ${name}.`;
   };
   return (
     <FormDialog title={`Revoke the key ${name}`} verb="Revoke" confirm_name={name} submit={submit}>
       <p>
-        Every program that uses this key loses its access. It cannot be undone. {is_own && 'You will be signed out.'}
+        Every program that uses this key loses its access, and every person loses the role of this name. It cannot be
+        undone.
       </p>
+      {(is_role || ends_access) && (
+        <Notice tone="warning">
+          This is your own {is_role ? 'role' : 'key'}.{' '}
+          {ends_access ? 'You will be signed out.' : 'You keep only the rights of your other roles.'}
+        </Notice>
+      )}
     </FormDialog>
   );
 }

@@ -1,7 +1,7 @@
 /** What the dialogs have in common that leave out workflows because of their undos. */
 import type { JSX } from 'preact';
 import { describeLeftOut } from '../../common/text/undo_text.js';
-import { closeDialog } from '../components/dialog.js';
+import { InfoDialog } from '../components/dialog.js';
 import { Notice } from '../components/feedback.js';
 import type { FieldReader } from '../components/fields.js';
 import { plural } from '../format.js';
@@ -45,19 +45,13 @@ export function predictLeftOut(count: number, action: Action): string {
 export function withLeftOut(done: string, { left_out }: Counts, action: Action): string | JSX.Element {
   if (!left_out) return done;
   return (
-    <div class="form">
-      <h2 id="dialog-title">{done}</h2>
+    <InfoDialog title={done}>
       <Notice tone="warning">
         {action === 'abort'
           ? `Left out ${plural(left_out, 'workflow')} ${TOO_LATE}.`
           : describeLeftOut(left_out, action)}
       </Notice>
       <p>{REMEDIES[action]}</p>
-      <div class="actions">
-        <button type="button" class="primary" onClick={closeDialog}>
-          Done
-        </button>
-      </div>
-    </div>
+    </InfoDialog>
   );
 }

@@ -104,11 +104,11 @@ function StatusActions({ queue, id, status }: { queue: Queue; id: string; status
     return confirmation;
   };
   const move = (field: FieldReader): Promise<string> =>
-    reschedule({ deliver_at: new Date(field('time')).toISOString() }, 'Moved the time of the message.');
+    reschedule({ deliver_at: new Date(field('deliver_at')).toISOString() }, 'Moved the time of the message.');
   const dialog = (
     <FormDialog title="Move the time of the message" verb="Move" submit={move}>
       <p>A retry or a wait moves for this group only. The delay with which a message was sent moves for all groups.</p>
-      <TimeField label="New time" name="time" initial={due_at ?? clusterNow()} />
+      <TimeField label="New time" name="deliver_at" initial={due_at ?? clusterNow()} />
     </FormDialog>
   );
   const runNow = (): Promise<string> => reschedule({ delay_ms: 0 }, 'The message is due now.');

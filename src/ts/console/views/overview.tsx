@@ -1,13 +1,13 @@
 /** The first view: the health of the cluster, the traffic, and the list of queues. */
 import type { JSX } from 'preact';
 import { useRef } from 'preact/hooks';
-import { exists, queuePath, request, withQuery } from '../api.js';
+import { createQueue, queuePath, withQuery } from '../api.js';
 import type { ClusterJson, StatsJson } from '../api_types.js';
 import { Charts } from '../components/charts.js';
 import { CountTiles } from '../components/counts.js';
 import { DialogButton, FormDialog } from '../components/dialog.js';
 import { CopyButton, Loaded, Notice } from '../components/feedback.js';
-import { Field, type FieldReader } from '../components/fields.js';
+import { Field, type FieldReader, nameIn } from '../components/fields.js';
 import { Card, PageTitle } from '../components/layout.js';
 import { Health } from '../components/verdict.js';
 import { FieldError } from '../field_error.js';
@@ -123,16 +123,22 @@ function FirstMessage(): JSX.Element {
 
 function NewQueue({ has_stores }: { has_stores: boolean }): JSX.Element {
   const submit = async (field: FieldReader): Promise<string> => {
-    const name = field('name');
+    const name = nameIn(field);
     const stores = field('stores').match(/\d+/g)?.map(Number);
-    if (await exists(queuePath(name))) throw new FieldError('name', `There already is a queue ${name}.`);
-    await request('PUT', queuePath(name), { partitions: Number(field('partitions')), stores });
+    if (!(await createQueue(name, { partitions: Number(field('partitions')), stores })))
+      throw new FieldError('name', `There already is a queue ${name}.`);
     go(linkTo(queuePath(name)));
     return `The queue ${name} is ready.`;
   };
   return (
     <FormDialog title="New queue" verb="Create" submit={submit}>
-      <Field label="Name" name="name" required hint="Up to 80 letters, digits, dots, underscores and hyphens." />
+      <Field
+        label="Name"
+        name="name"
+        api_fields="queue"
+        required
+        hint="Up to 80 letters, digits, dots, underscores and hyphens."
+      />
       <Field
         label="Partitions"
         name="partitions"

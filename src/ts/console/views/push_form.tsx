@@ -58,6 +58,7 @@ export function PushForm({ push, ...target }: PushTarget & { push?: Push }): JSX
         <Field
           label="Timeout"
           name="timeout"
+          api_fields="timeout_ms"
           placeholder="30s"
           required={push !== undefined}
           defaultValue={push && formatDuration(push.timeout_ms)}
@@ -77,7 +78,7 @@ export function RotateSecret(target: PushTarget): JSX.Element {
   return (
     <FormDialog title={`Rotate the secret of the group ${target.group}`} verb="Rotate" submit={submit}>
       <p>For some time, each request is signed with both secrets. Give the receiver the new one meanwhile.</p>
-      <Field label="The old secret signs for" name="rotation" required defaultValue="1d" />
+      <Field label="The old secret signs for" name="rotation" api_fields="rotation_ms" required defaultValue="1d" />
     </FormDialog>
   );
 }

@@ -160,7 +160,7 @@ function SendMessage({ queue }: { queue: string }): JSX.Element {
     <FormDialog title={`Send a message to ${queue}`} verb="Send" submit={submit}>
       <p>The queue's workers receive this message like any other.</p>
       <ContentFields>
-        <Field label="Delay" name="delay" placeholder="For example 30s" />
+        <Field label="Delay" name="delay" api_fields="delay_ms" placeholder="For example 30s" />
       </ContentFields>
     </FormDialog>
   );

@@ -55,7 +55,7 @@ const COUNT_COLUMNS = countColumns<Row>(({ name }) =>
 /** The parameters of `GET /v1/stats` for the current URL. */
 export function statsQuery(): Query {
   const { search, sort, order, offset, unattended } = place.value.query;
-  return { search, sort, order, offset, unattended, limit: PAGE_SIZE };
+  return { search: search?.trim(), sort, order, offset, unattended, limit: PAGE_SIZE };
 }
 
 /** The queues with their counts and rates. `full` names those that have used up their memory. */

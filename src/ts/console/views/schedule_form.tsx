@@ -6,7 +6,7 @@ import { exists, queuePath, request, withQuery } from '../api.js';
 import type { Schedule } from '../api_types.js';
 import { ContentFields, readContent } from '../components/content_fields.js';
 import { FormDialog } from '../components/dialog.js';
-import { Choice, Field, type FieldReader } from '../components/fields.js';
+import { Choice, Field, type FieldReader, nameIn } from '../components/fields.js';
 import { Time } from '../components/message_cells.js';
 import { FieldError } from '../field_error.js';
 import { parseDurationField, TIME_ZONE } from '../format.js';
@@ -23,7 +23,7 @@ export function ScheduleForm({ queue, schedule }: { queue: string; schedule?: Sc
   const [when, setWhen] = useState(schedule?.every_ms ? formatDuration(schedule.every_ms) : (schedule?.cron ?? ''));
   const [zone, setZone] = useState(schedule?.timezone ?? TIME_ZONE);
   const submit = async (field: FieldReader): Promise<string> => {
-    const name = schedule?.name ?? field('name');
+    const name = schedule?.name ?? nameIn(field);
     const times = parseTimes(when, zone);
     // A PUT would silently replace a schedule of the same name, or bring back a deleted one.
     const is_there = await exists(queuePath(queue, 'schedules', name));
@@ -40,11 +40,12 @@ export function ScheduleForm({ queue, schedule }: { queue: string; schedule?: Sc
   };
   return (
     <FormDialog title={schedule ? `Edit the schedule ${schedule.name}` : 'New schedule'} verb="Save" submit={submit}>
-      {schedule === undefined && <Field label="Name" name="name" required />}
+      {schedule === undefined && <Field label="Name" name="name" api_fields="schedule" required />}
       <div class="field-grid">
         <Field
           label="When"
           name="when"
+          api_fields="cron every_ms"
           required
           placeholder="0 3 * * *"
           hint="A cron expression, or an interval such as 15m."

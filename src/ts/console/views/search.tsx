@@ -11,6 +11,7 @@ import { kindColumn } from '../components/message_kind.js';
 import { StatusBadge } from '../components/status.js';
 import { type Column, Count, Table } from '../components/table.js';
 import { formatNumber, plural } from '../format.js';
+import { reloadAll, useRevision } from '../resource.js';
 import { mayAbort, mayRedrive } from '../rights.js';
 import { go, linkTo, linkWith, place } from '../router.js';
 import { readableGroups } from '../session.js';
@@ -43,10 +44,7 @@ export function SearchBox({ queue, group }: { queue: string; group: string | und
   const { contains = '' } = place.value.query;
   const [text, setText] = useState(contains);
   useLayoutEffect(() => setText(contains), [contains]);
-  const search = (): void => {
-    const link = linkTo(queuePath(queue, 'search'), { contains: text.trim(), group });
-    go(link, { replace: link === location.hash });
-  };
+  const search = (): void => go(linkTo(queuePath(queue, 'search'), { contains: text.trim(), group }));
   return (
     <form class="actions" onSubmit={onSubmit(search)}>
       <input
@@ -100,9 +98,9 @@ export function SearchResults({ queue }: { queue: Queue }): JSX.Element {
         </select>
       )}
       {letters.length > 0 && mayRedrive(queue) && (
-        <DeadLetterActions queue={queue.name} letters={letters} kind="found" onDone={searchAgain} />
+        <DeadLetterActions queue={queue.name} letters={letters} kind="found" />
       )}
-      <button type="button" onClick={ending === undefined ? stop : searchAgain}>
+      <button type="button" onClick={ending === undefined ? stop : reloadAll}>
         {ending === undefined ? 'Stop' : 'Refresh'}
       </button>
     </>
@@ -148,10 +146,6 @@ export function SearchResults({ queue }: { queue: Queue }): JSX.Element {
   );
 }
 
-function searchAgain(): void {
-  go(linkWith({}), { replace: true });
-}
-
 /** The number of finished messages is unknown, and the other counts change during the scan. */
 function Progress({ search, counts }: { search: SearchProgress; counts: GroupCounts | undefined }): JSX.Element {
   const { state, scanned } = search;
@@ -165,10 +159,10 @@ function Progress({ search, counts }: { search: SearchProgress; counts: GroupCou
   );
 }
 
-/** Returns the search and the function that stops it. Each navigation starts a new one, even to the same URL. */
+/** Returns the search and the function that stops it. Each action or navigation starts a new one, even to the same URL. */
 function useSearch(query: TextQuery): [Search, () => void] {
   const [search, setSearch] = useState<Search>(NO_PROGRESS);
-  const controller = useMemo(() => new AbortController(), [place.value, query.group]);
+  const controller = useMemo(() => new AbortController(), [place.value, query.group, useRevision()]);
   const update = (change: Partial<Search>): void => {
     if (!controller.signal.aborted) setSearch((old) => ({ ...old, ...change }));
   };

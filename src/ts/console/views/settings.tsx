@@ -5,8 +5,10 @@ import {
   EDITABLE_SETTINGS,
   type EditableSetting,
   OVERRIDABLE_SETTINGS,
+  PUSH_RETRIES,
 } from '../../common/queue_api/queue_settings.js';
 import { OPERATE_SETTINGS } from '../../common/queue_api/rights.js';
+import { parseSize } from '../../common/text/size.js';
 import { formatDuration } from '../../common/time/duration.js';
 import { queuePath, request } from '../api.js';
 import type { Group, Queue } from '../api_types.js';
@@ -19,6 +21,7 @@ import { FieldError } from '../field_error.js';
 import { formatBytes, parseDurationField } from '../format.js';
 import { may } from '../session.js';
 import { DeleteDialog } from './deletion.js';
+import { ExpiryDialog, expiryWarning } from './retention.js';
 
 type Value = Queue[(typeof EDITABLE_SETTINGS)[number]['name']];
 
@@ -38,7 +41,7 @@ export function SettingsView({ queue }: { queue: Queue }): JSX.Element {
         Edit
       </DialogButton>
       {may('admin', name) && (
-        <DialogButton class="small" dialog={<DeleteQueue queue={name} />}>
+        <DialogButton class="small" dialog={<DeleteDialog queue={name} />}>
           Delete the queue
         </DialogButton>
       )}
@@ -77,7 +80,7 @@ export function SettingsView({ queue }: { queue: Queue }): JSX.Element {
         <Facts facts={facts} />
       </Card>
       {groups.map((group) => (
-        <Overrides key={group.name} queue={queue} group={group} />
+        <Overrides key={group.name} group={group} />
       ))}
     </>
   );
@@ -103,8 +106,8 @@ function Placement({ queue: { placement } }: { queue: Queue }): JSX.Element {
   );
 }
 
-function Overrides({ queue, group }: { queue: Queue; group: Group }): JSX.Element | null {
-  const own = OVERRIDABLE_SETTINGS.filter(({ name }) => group[name] !== queue[name]);
+function Overrides({ group }: { group: Group }): JSX.Element | null {
+  const own = OVERRIDABLE_SETTINGS.filter(({ name }) => group.overridden?.includes(name));
   if (own.length === 0) return null;
   return (
     <Card title={`Overridden by the group ${group.name}`}>
@@ -115,12 +118,17 @@ function Overrides({ queue, group }: { queue: Queue; group: Group }): JSX.Elemen
 
 function EditSettings({ queue }: { queue: Queue }): JSX.Element {
   const settings = SETTINGS.filter(({ name }) => mayChange(queue, name));
-  const submit = async (field: FieldReader): Promise<string> => {
+  const submit = async (field: FieldReader): Promise<string | JSX.Element> => {
     // Sending only the changed settings keeps what someone else has changed meanwhile.
     const changed = settings.filter((setting) => field(setting.name) !== textOf(setting, queue[setting.name]));
     const values = changed.map((setting) => [setting.name, parseSetting(setting, field(setting.name).trim())]);
-    await request('PATCH', queuePath(queue.name), Object.fromEntries(values));
-    return 'Saved the settings.';
+    const changes: Partial<Queue> = Object.fromEntries(values);
+    const save = async (): Promise<string> => {
+      await request('PATCH', queuePath(queue.name), changes);
+      return 'Saved the settings.';
+    };
+    const warning = await expiryWarning(queue.name, changes.retention_ms);
+    return warning === undefined ? save() : <ExpiryDialog queue={queue.name} warning={warning} save={save} />;
   };
   return (
     <FormDialog title={`Settings of ${queue.name}`} verb="Save" submit={submit}>
@@ -156,7 +164,8 @@ function EditSettings({ queue }: { queue: Queue }): JSX.Element {
 export function EditGroupSettings({ queue, group }: { queue: Queue; group: Group }): JSX.Element {
   const settings = OVERRIDABLE_SETTINGS.filter(({ name }) => mayChange(queue, name));
   const overrideOf = (setting: (typeof OVERRIDABLE_SETTINGS)[number]): string =>
-    group[setting.name] === queue[setting.name] ? '' : textOf(setting, group[setting.name] ?? 0);
+    group.overridden?.includes(setting.name) ? textOf(setting, group[setting.name] ?? 0) : '';
+  const inherited = { ...queue, ...(group.pushes && PUSH_RETRIES) };
   const submit = async (field: FieldReader): Promise<string> => {
     const changed = settings.filter((setting) => field(setting.name).trim() !== overrideOf(setting));
     const values = changed.map((setting) => {
@@ -169,6 +178,7 @@ export function EditGroupSettings({ queue, group }: { queue: Queue; group: Group
   return (
     <FormDialog title={`Settings of the group ${group.name}`} verb="Save" submit={submit}>
       <p>An empty field follows the queue, and 0 turns a limit off. {hintFor(queue)}</p>
+      {group.pushes && <p>A group that pushes has longer retries than its queue. The empty fields show them.</p>}
       <div class="field-grid">
         {settings.map((setting) =>
           isChoice(setting) ? (
@@ -186,20 +196,12 @@ export function EditGroupSettings({ queue, group }: { queue: Queue; group: Group
               name={setting.name}
               title={meaningOf(setting)}
               defaultValue={overrideOf(setting)}
-              placeholder={textOf(setting, queue[setting.name]) || 'None'}
+              placeholder={textOf(setting, inherited[setting.name]) || 'None'}
             />
           ),
         )}
       </div>
     </FormDialog>
-  );
-}
-
-function DeleteQueue({ queue }: { queue: string }): JSX.Element {
-  return (
-    <DeleteDialog subject={`the queue ${queue}`} queue={queue} path={queuePath(queue)} next_path="">
-      <p>This deletes the queue with all of its messages, groups, schedules and dead letters. It cannot be undone.</p>
-    </DeleteDialog>
   );
 }
 
@@ -233,6 +235,11 @@ function parseSetting({ kind, label, name, is_nullable }: EditableSetting & { na
   if (kind === 'queue') return text;
   if (kind === 'boolean' || kind === 'order') return text === UNLESS_REFUSED ? null : text === 'Yes';
   if (kind === 'duration') return parseDurationField(text, label, name);
+  if (kind === 'size') {
+    const bytes = parseSize(text);
+    if (bytes === null) throw new FieldError(name, `${label} must be a size, such as 4096, 64KiB or 500MB.`);
+    return bytes;
+  }
   if (!/^\d+(?:\.\d+)?$/.test(text)) throw new FieldError(name, `${label} must be a number.`);
   return Number(text);
 }

@@ -21,8 +21,6 @@ browserTest('two stores are shown with their sites and risks, a queue with its p
   await tab.press('New queue');
   await tab.submit('Create', { Name: 'placed', Partitions: '2', Stores: '2' });
   await tab.follow('Settings');
-  // The dialog has first checked that the name is free.
-  t.regex(tab.problems.splice(0).join(), /^[^,]* 404 [^,]*$/);
   await tab.sees('Store 2 has partitions 0, 1');
 
   const api = apiAt(cluster.url);

@@ -126,10 +126,8 @@ browserTest('a queue is paused, purged, replayed, changed and deleted, and destr
     lease_ms: HOUR_MS,
   });
   await tab.press('Delete the queue');
+  await tab.sees('This will destroy 2 unfinished messages.');
   await tab.submit('Delete', { 'to confirm': 'emails' });
-  await tab.sees('has 2 unfinished messages');
-  like(t, await group(), { ready: 2 });
-  await tab.submit('Destroy', { 'to confirm': 'emails' });
   await tab.confirms('Deleted the queue emails.');
   await t.throwsAsync(group, { message: /queue_not_found/ });
   await tab.visit('queues/emails');
