@@ -23,6 +23,10 @@ const KEPT_BYTES_MAX = 4 * EXCERPT_LENGTH_MAX + 3 * PUSH_HEADERS_BYTES_MAX;
 /** A shorter part of a header value is no credential, and hiding it would garble replies. */
 const HIDDEN_LENGTH_MIN = 4;
 
+const UNTRUSTED = /SELF_SIGNED|^UNABLE_TO_(GET_ISSUER|VERIFY_LEAF)|^CERT_(UNTRUSTED|SIGNATURE_FAILURE)$/;
+/** What OpenSSL makes of a reply in plain text. The error's code is only EPROTO. */
+const NOT_TLS = /wrong version number|packet length too long/;
+
 const SWITCHING_PROTOCOLS = 101;
 const SWITCHED = 'the receiver has switched to another protocol';
 
@@ -157,7 +161,7 @@ export class ReplyReader {
     // The receiver has done its work even if its headers are too long or malformed.
     if (error.code?.startsWith('HPE_')) this.#status ||= finalStatusIn(this.#head);
     // Node.js reports the failures of several addresses as one error without a message.
-    this.#end(errorMessage(error instanceof AggregateError ? error.errors[0] : error));
+    this.#end(explain(error instanceof AggregateError ? error.errors[0] : error));
   }
 
   #end(why: string): void {
@@ -170,6 +174,21 @@ export class ReplyReader {
     const retry_after_ms = this.#retry_after_ms;
     this.#onEnd(status === 0 ? noReply(why) : { status, summary: `HTTP ${status}`, body, retry_after_ms });
   }
+}
+
+/** OpenSSL's own messages name neither the party at fault nor a remedy. */
+function explain(error: NodeJS.ErrnoException): string {
+  const [code, message] = [error.code ?? '', errorMessage(error)];
+  if (UNTRUSTED.test(code)) {
+    const remedy = 'make it send its whole chain, or give the nodes its authority in NODE_EXTRA_CA_CERTS';
+    return `the receiver's certificate is not trusted (${code}): ${remedy}`;
+  }
+  if (code === 'ERR_TLS_CERT_ALTNAME_INVALID') {
+    return `the receiver's certificate is not for the URL's host (${String(Reflect.get(error, 'reason'))})`;
+  }
+  return NOT_TLS.test(message)
+    ? 'the receiver does not speak TLS on this port: check the scheme and the port of the URL'
+    : message;
 }
 
 /** Returns the status that follows the interim replies at the start of a reply, or 0 if there is none. */
