@@ -1,5 +1,5 @@
 /** Runs a real OpenID Connect provider, `oidc-provider`, on loopback. Its pages are plain forms that load nothing. */
-import { generateKeyPairSync, type KeyObject, randomBytes } from 'node:crypto';
+import { createHash, generateKeyPairSync, type KeyObject, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
@@ -54,6 +54,8 @@ export class TestProvider {
   readonly tokens: string[] = [];
   /** These claims replace those of the next ID tokens, which are signed correctly all the same. */
   changed_claims: JWTPayload = {};
+  /** Whether an ID token has the hash of its access token, as those of Okta and Keycloak do. */
+  adds_at_hash = false;
   /** Imitates a stricter provider: it may refuse a request of the client with "ERROR" or "ERROR: DESCRIPTION". */
   refuses: (request: ClientRequest) => string | false = () => false;
   /** The name of the link in the reply that starts a device flow. */
@@ -204,8 +206,10 @@ export class TestProvider {
   }
 
   async #onTokens(reply: { id_token: string; access_token: string; refresh_token?: string }): Promise<void> {
-    const claims = { ...decodeJwt(reply.id_token), ...this.changed_claims };
-    if (Object.keys(this.changed_claims).length > 0) {
+    const at_hash = createHash('sha256').update(reply.access_token).digest().toString('base64url', 0, 16);
+    const changes = { ...(this.adds_at_hash && { at_hash }), ...this.changed_claims };
+    const claims = { ...decodeJwt(reply.id_token), ...changes };
+    if (Object.keys(changes).length > 0) {
       reply.id_token = await new SignJWT(claims).setProtectedHeader({ alg: 'RS256', kid: KEY_ID }).sign(this.#key);
     }
     this.tokens.push(reply.id_token, reply.access_token, ...(reply.refresh_token ? [reply.refresh_token] : []));
@@ -255,6 +259,7 @@ function configurationOf(
     ...configuration,
     features: {
       devInteractions: { enabled: false },
+      revocation: { enabled: true },
       deviceFlow: {
         enabled: true,
         userCodeInputSource: (context, form, _out, error) => show(context, error ? 'Refused' : form),

@@ -11,9 +11,9 @@ import { PageTitle, Tabs } from './components/layout.js';
 import { escapeAllText } from './escaping.js';
 import { useGet } from './resource.js';
 import { linkTo, place } from './router.js';
-import { isStatusOnly, may, session, signIn, signOut, storedSecret } from './session.js';
+import { isStatusOnly, may, session, signIn, storedSecret } from './session.js';
 import { useShared } from './shared_state.js';
-import { returnFromProvider } from './single_sign_on.js';
+import { returnFromProvider, signOutAndRevoke } from './single_sign_on.js';
 import { ClusterView } from './views/cluster.js';
 import { KeysView } from './views/keys.js';
 import { Overview } from './views/overview.js';
@@ -54,7 +54,7 @@ function App(): JSX.Element {
       <main ref={main} tabIndex={-1}>
         {current.state === 'unknown' && <Connecting />}
         {current.state === 'signing_in' && <Loaded resource={{}}>{() => null}</Loaded>}
-        {current.state === 'signed_out' && <SignIn reason={current.reason} />}
+        {current.state === 'signed_out' && <SignIn reason={current.reason} lacks_role={current.lacks_role} />}
         {isStatusOnly() && <StatusOnly />}
         {current.state === 'signed_in' && <View segments={segments} />}
       </main>
@@ -73,7 +73,7 @@ function Account({ identity }: { readonly identity: Identity | undefined }): JSX
         <span title={`Signed in with the rights of ${person.keys.join(', ')}`}>{person.email ?? person.subject}</span>
       )}
       {!person && key && <span title="The API key in use">{key.name}</span>}
-      <button type="button" class="small" onClick={() => signOut()}>
+      <button type="button" class="small" onClick={signOutAndRevoke}>
         Sign out
       </button>
     </div>

@@ -1,7 +1,7 @@
 /** The API key or ID token of this browser tab, and what it may do. The server enforces the rights; the console only hides actions. */
 
 import { includesRight, type Right } from '../common/queue_api/rights.js';
-import type { KeptTokens } from '../common/queue_api/sign_in.js';
+import type { KeptRenewal, KeptTokens } from '../common/queue_api/sign_in.js';
 import type { Grant, Identity, Queue } from './api_types.js';
 import { noteClusterTime } from './change_stamp.js';
 import { SharedState } from './shared_state.js';
@@ -12,7 +12,7 @@ const RENEWAL_STORAGE_NAME = 'phxqueue.renewal';
 /** `signed_out` has the reason if the server has refused the key or the sign-in. */
 export type Session =
   | { readonly state: 'unknown' | 'signing_in' }
-  | { readonly state: 'signed_out'; readonly reason?: string }
+  | { readonly state: 'signed_out'; readonly reason?: string; readonly lacks_role?: boolean }
   | ({ readonly state: 'signed_in' } & Identity);
 
 /** The page says whether keys are on, which saves a request that the server would refuse and log. */
@@ -37,6 +37,18 @@ export function storeTokens({ token, renewal }: KeptTokens): void {
   sessionStorage.setItem(STORAGE_NAME, token);
   if (renewal === undefined) sessionStorage.removeItem(RENEWAL_STORAGE_NAME);
   else sessionStorage.setItem(RENEWAL_STORAGE_NAME, JSON.stringify(renewal));
+  if (renewal !== undefined && renewal.count > 0 && !isOutdated(renewal)) {
+    localStorage.setItem(countName(renewal), String(renewal.count));
+  }
+}
+
+/** Whether a copy of this tab has used the refresh token. All tabs share the count of renewals, which is no secret. */
+export function isOutdated(renewal: KeptRenewal): boolean {
+  return Number(localStorage.getItem(countName(renewal))) > renewal.count;
+}
+
+function countName({ began_ms }: KeptRenewal): string {
+  return `${RENEWAL_STORAGE_NAME}.${began_ms}`;
 }
 
 /** Starts a session. A key counts as a token without a renewal. Null keeps what is stored. */
@@ -47,10 +59,12 @@ export function signIn(identity: Identity, tokens: KeptTokens | null): void {
 }
 
 /** Forgets the key or token, and shows the sign-in form. */
-export function signOut(reason?: string): void {
+export function signOut(reason?: string, lacks_role = false): void {
+  const renewal = storedTokens()?.renewal;
+  if (renewal !== undefined && !isOutdated(renewal)) localStorage.removeItem(countName(renewal));
   sessionStorage.removeItem(STORAGE_NAME);
   sessionStorage.removeItem(RENEWAL_STORAGE_NAME);
-  session.set({ state: 'signed_out', ...(reason !== undefined && { reason }) });
+  session.set({ state: 'signed_out', lacks_role, ...(reason !== undefined && { reason }) });
 }
 
 /** Whether the node could not check the key, and so allows only the cluster's status. */

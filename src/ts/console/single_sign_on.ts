@@ -3,10 +3,10 @@
  * requests to the provider. The tab keeps the secret of the flow, so that no other tab or browser can finish it.
  */
 import { keepTokens } from '../common/queue_api/sign_in.js';
-import { request } from './api.js';
+import { RequestError, request } from './api.js';
 import type { CodeFlow, Identity, SignedIn } from './api_types.js';
 import { go } from './router.js';
-import { session, signIn, signOut, storedSecret } from './session.js';
+import { session, signIn, signOut, storedSecret, storedTokens } from './session.js';
 
 const STORAGE_NAME = 'phxqueue.sign_in';
 
@@ -21,9 +21,10 @@ interface Departure {
 export const has_provider: boolean = document.documentElement.dataset['provider'] === 'yes';
 
 /** Sends the browser to the provider. Rejects with RequestError. */
-export async function leaveForProvider(): Promise<void> {
+export async function leaveForProvider(change_account: boolean): Promise<void> {
   const redirect_uri = location.origin + location.pathname;
-  const { url, verifier } = await request<CodeFlow>('POST', 'code', { redirect_uri }, { base: 'sign-in' });
+  const body = { redirect_uri, ...(change_account && { change_account }) };
+  const { url, verifier } = await request<CodeFlow>('POST', 'code', body, { base: 'sign-in' });
   sessionStorage.setItem(STORAGE_NAME, JSON.stringify({ verifier, view: location.hash } satisfies Departure));
   location.assign(url);
 }
@@ -46,6 +47,21 @@ export async function returnFromProvider(): Promise<void> {
     );
     signIn(await request<Identity>('GET', 'whoami', undefined, { secret: tokens.token }), tokens);
   } catch (error) {
-    signOut(error instanceof Error ? error.message : String(error));
+    signOut(
+      error instanceof Error ? error.message : String(error),
+      error instanceof RequestError && error.code === 'forbidden',
+    );
   }
+}
+
+/** Signs out at once, and then revokes a person's refresh token at the provider. */
+export async function signOutAndRevoke(): Promise<void> {
+  const { token: secret = null, renewal } = storedTokens() ?? {};
+  signOut();
+  if (renewal === undefined) return;
+  const body = { refresh_token: renewal.refresh_token };
+  await request('POST', 'revoke', body, { base: 'sign-in', secret }).catch((error: RequestError) => {
+    if (session.value.state !== 'signed_out') return;
+    signOut(`This tab has forgotten your sign-in, but the provider has not revoked it. ${error.message}`);
+  });
 }

@@ -90,11 +90,12 @@ export async function connect(
   return connectWithOverlap(urls, options, undefined);
 }
 
-/** Like `connect`, for the command line. `TransportOptions` explains `overlapMs`. */
+/** Like `connect`, for the command line. `TransportOptions` explains `overlapMs`. The transport can change the key. */
 export async function connectWithOverlap(
   urls: string | URL | readonly (string | URL)[],
   options: ConnectOptions,
   overlapMs: number | undefined,
+  onConnected?: (transport: Transport) => void,
 ): Promise<Client> {
   const settings = toSettings(CONNECT_OPTIONS, options);
   const transport = new Transport(urls, { overlapMs, ...settings });
@@ -104,6 +105,7 @@ export async function connectWithOverlap(
     transport.close();
     throw error;
   }
+  onConnected?.(transport);
   return new Client(new Session(transport, settings.logger));
 }
 

@@ -3,12 +3,14 @@ import { createHash } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { PROVIDER_CALLS_PER_S } from '../../../src/ts/gateway/sign_in/flows.js';
+import { PROVIDER_CALLS_PER_S } from '../../../src/ts/gateway/sign_in/fair_queue.js';
 import type { CodeFlow } from '../../../src/ts/gateway/sign_in/routes.js';
 import { scratchFolder } from '../../support/folders.js';
 import { like } from '../../support/like.js';
 import { until } from '../../support/waiting.js';
+import { advanceClusterTime } from '../auth/cluster_time.js';
 import { ADMIN, type KeyedApi, type Reply } from '../auth/fixture.js';
+import { HOUR_MS } from '../fixture.js';
 import { type SignInSetup, secretsIn, startWithProvider } from './fixture.js';
 
 async function start(api: KeyedApi): Promise<CodeFlow> {
@@ -114,7 +116,7 @@ for (const [title, claims, status, reason] of [
   ['no nonce', { nonce: undefined }, 401, /nonce/],
   ['a wrong audience', { aud: 'other' }, 401, /audience/],
   ['a wrong issuer', { iss: 'https://other.example.com' }, 401, /issuer/],
-  ['no mapped group', { groups: ['sales'] }, 403, /sales/],
+  ['no mapped group', { groups: ['sales'] }, 403, /ada@example.com.* has no role.*sales/],
 ] as const) {
   test.serial(`a token with ${title} is refused, and the reply and the log say why`, async (t) => {
     const setup = await startWithProvider(t);
@@ -224,7 +226,7 @@ test.serial("offline_access becomes Google's parameters if the provider lacks th
   for (const [scopes, expected] of [
     [
       ['openid', 'offline_access'],
-      ['openid offline_access', null, null],
+      ['openid offline_access', null, 'consent'],
     ],
     [['openid'], ['openid', 'offline', 'consent']],
   ] as const) {
@@ -239,6 +241,60 @@ test.serial("offline_access becomes Google's parameters if the provider lacks th
       [...expected],
     );
   }
+});
+
+test.serial('a sign-in with an offline token ends after 12 hours, which its holder cannot change', async (t) => {
+  const setup = await startWithProvider(t, {}, { oidc_scopes: 'groups,offline_access' });
+  const { api, provider } = setup;
+  const first: string = (await signIn(setup)).body.renewal.refresh_token;
+  await provider.endSessions();
+  await advanceClusterTime(api.gateway, 11 * HOUR_MS);
+  const renewed = await renew(api, first);
+  t.is(renewed.status, 200, 'the provider renews it without a session');
+
+  await advanceClusterTime(api.gateway, 2 * HOUR_MS);
+  const second: string = renewed.body.renewal.refresh_token;
+  for (const text of [second, `9${second}`, provider.tokens.at(-1) ?? '']) {
+    assertRefused(t, setup, await renew(api, text), 401, /ends after 12 hours/);
+  }
+});
+
+test.serial('a revoked refresh token renews nothing', async (t) => {
+  for (const oidc_scopes of ['groups', 'groups,offline_access']) {
+    const setup = await startWithProvider(t, {}, { oidc_scopes });
+    const { refresh_token } = (await signIn(setup)).body.renewal;
+    t.deepEqual((await setup.api.call(null, 'POST /sign-in/revoke', { refresh_token })).body, { revoked: true });
+    assertRefused(t, setup, await renew(setup.api, refresh_token), 401, /invalid_grant/);
+  }
+  const { api } = await startWithProvider(t, { configuration: { features: { revocation: { enabled: false } } } });
+  t.deepEqual((await api.call(null, 'POST /sign-in/revoke', { refresh_token: 'any' })).body, { revoked: false });
+});
+
+test.serial('each gateway asks UserInfo once for the groups that an ID token lacks', async (t) => {
+  const setup = await startWithProvider(t, {
+    people: { ada: ['sre'], bob: ['sre'] },
+    configuration: { conformIdTokenClaims: true },
+  });
+  const { api, provider } = setup;
+  // This provider leaves the hash out of the ID tokens of the code flow.
+  provider.adds_at_hash = true;
+  const other = await setup.addGateway();
+  const ada = (await signIn(setup)).body;
+  const person = { subject: 'ada', email: 'ada@example.com', keys: ['on-call'] };
+  for (const each of [api, other, other]) like(t, (await each.call(ada.token, 'GET /v1/whoami')).body, { person });
+  t.is(provider.requests.filter((path) => path === '/me').length, 2);
+
+  const { token } = (await renew(api, ada.renewal.refresh_token, ada.token)).body;
+  provider.is_down = true;
+  t.is((await api.call(token, 'GET /v1/whoami')).status, 503);
+  provider.is_down = false;
+  await until('the gateway asks again', async () => (await api.call(token, 'GET /v1/whoami')).status === 200, 100);
+
+  const mixed = await api.call(`${token.split('~')[0]}~${ada.token.split('~')[1]}`, 'GET /v1/whoami');
+  like(t, mixed.body, { status: 401, detail: 'the access token was not issued with the ID token' });
+  provider.changed_claims = { sub: 'ada' };
+  assertRefused(t, setup, await signIn(setup, 'bob'), 401, /UserInfo names another person/);
+  t.deepEqual(secretsIn(other.lines.join('\n'), provider), []);
 });
 
 test.serial('while the provider is down, a sign-in says so and keys work', async (t) => {
@@ -310,21 +366,20 @@ test.serial('many calls of the public routes cause few requests to the provider,
     () => api.call(null, 'POST /sign-in/device'),
     () => poll(api, 'unknown'),
     () => renew(api, 'unknown'),
+    () => api.call(null, 'POST /sign-in/revoke', { refresh_token: 'unknown' }),
   ];
-  for (const step of steps) {
-    const [requests, lines, began_ms] = [provider.requests.length, api.lines.length, performance.now()];
-    await Promise.all(Array.from({ length: 100 }, step));
-    // The bounds grow with the time, so a slow machine cannot exceed them.
-    const seconds = 1 + (performance.now() - began_ms) / 1_000;
-    t.true(provider.requests.length - requests <= PROVIDER_CALLS_PER_S * seconds);
-    t.true(api.lines.slice(lines).filter((line) => line.includes('action=signIn')).length <= 2 * seconds);
-  }
+  const [requests, lines, began_ms] = [provider.requests.length, api.lines.length, performance.now()];
+  await Promise.all(steps.flatMap((step) => Array.from({ length: 12 }, step)));
+  // The bounds grow with the time, so a slow machine cannot exceed them. All code flows share one probe of two requests.
+  const seconds = 1 + (performance.now() - began_ms) / 1_000;
+  t.true(provider.requests.length - requests <= (PROVIDER_CALLS_PER_S + 2) * seconds);
+  t.true(api.lines.slice(lines).filter((line) => line.includes('action=signIn')).length <= 2 * seconds);
 });
 
 test.serial('the routes are in the OpenAPI document, and refuse a URL that is not one', async (t) => {
   const { api } = await startWithProvider(t);
   const paths = Object.keys((await api.admin('GET /v1/openapi.json')).paths);
-  t.is(paths.filter((path) => path.startsWith('/sign-in/')).length, 5);
+  t.is(paths.filter((path) => path.startsWith('/sign-in/')).length, 6);
   like(t, (await api.call(null, 'POST /sign-in/code', { redirect_uri: 'console' })).body, {
     status: 400,
     field: 'redirect_uri',

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { createServer, request } from 'node:http';
 import type { ExecutionContext } from 'ava';
-import type { Page } from 'playwright-core';
+import type { Page, Route } from 'playwright-core';
 import { freePorts } from '../../../harness/free_ports.js';
 import { PROXY_PREFIX, TestProvider } from '../../../harness/oidc_provider.js';
 import { advanceClusterTime } from '../../gateway/auth/cluster_time.js';
@@ -52,7 +52,9 @@ browserTest('a person signs in through a load balancer, returns to their view, a
   await tab.sees('ada@example.com');
   t.is(tab.page.url(), `${url}/`, "someone else's callback ends no session");
 
-  await tab.press('Sign out');
+  await Promise.all([tab.page.waitForResponse(/sign-in\/revoke/), tab.press('Sign out')]);
+  const refresh_token = provider.tokens.at(-1);
+  t.is((await api.call(null, 'POST /sign-in/renew', { refresh_token })).status, 401, 'it is revoked');
   t.is(await tab.page.evaluate('sessionStorage.length + localStorage.length'), 0);
   await tab.signIn(ADMIN);
   await tab.follow('Keys');
@@ -108,6 +110,63 @@ browserTest('a tab and its copy renew their sign-in until the provider ends the 
     .waitFor();
   t.is(await tab.page.evaluate('sessionStorage.length + localStorage.length'), 0);
   t.deepEqual(secretsIn([...visited, ...api.lines].join('\n'), provider), []);
+});
+
+browserTest('a copy of a tab that has slept through a renewal never sends the used refresh token', async (t) => {
+  const setup = await startWithProvider(t);
+  const { api, provider } = setup;
+  const url = `${api.gateway.url}/#/cluster`;
+  const tab = await Tab.open(t, api.gateway.url, 'cluster');
+  await tab.signInAs(provider, 'ada');
+  const [copy] = await Promise.all([tab.page.waitForEvent('popup'), tab.page.evaluate('void open(location.href)')]);
+  const showsPerson = (page: Page): Promise<void> => page.getByRole('banner').getByText('ada@example.com').waitFor();
+  await showsPerson(copy);
+  // Like a discarded tab, a page that is elsewhere keeps its storage and gets no news.
+  const sleep = (page: Page) => page.goto(`${provider.issuer}/.well-known/openid-configuration`);
+  const renewWithoutCopy = async (hours: number): Promise<void> => {
+    await sleep(copy);
+    const before = provider.tokens.length;
+    await expireTokens(setup, hours);
+    const hasNewToken = async () =>
+      (await tab.page.evaluate("sessionStorage['phxqueue.api_key']")) === provider.tokens[before];
+    await until('the tab has the new token', hasNewToken, 100);
+  };
+
+  await renewWithoutCopy(2);
+  await copy.goto(url);
+  await showsPerson(copy);
+
+  await renewWithoutCopy(4);
+  await sleep(tab.page);
+  await copy.goto(url);
+  await copy
+    .getByRole('alert')
+    .getByText(/A copy of this tab has renewed it/)
+    .waitFor();
+  t.is(provider.requests.filter((path) => path === '/token').length, 3, 'the sign-in and two renewals');
+});
+
+browserTest('the page names an account without a role, and lets the person choose another', async (t) => {
+  const { api, provider } = await startWithProvider(t);
+  const tab = await Tab.open(t, api.gateway.url, 'cluster');
+  await tab.press('Use single sign-on');
+  await provider.logIn(tab.page, 'bob');
+  await tab.sees('The account "bob@example.com" has no role');
+  await tab.press('Use another account');
+  await provider.logIn(tab.page, 'ada');
+  await tab.page.getByRole('banner').getByText('ada@example.com').waitFor();
+  t.is(tab.page.url(), `${api.gateway.url}/#/cluster`);
+});
+
+browserTest('the page shows that it waits for the provider, until that fails', async (t) => {
+  const { api } = await startWithProvider(t);
+  const tab = await Tab.open(t, api.gateway.url);
+  const held = new Promise<Route>((resolve) => void tab.page.route('**/sign-in/code', resolve));
+  await tab.press('Use single sign-on');
+  await tab.sees('Waiting for the provider');
+  await (await held).abort();
+  await tab.sees('does not answer');
+  t.is(await tab.page.getByText('Waiting for the provider').count(), 0);
 });
 
 browserTest('the page says why a sign-in has failed', async (t) => {

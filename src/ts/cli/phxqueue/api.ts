@@ -121,15 +121,24 @@ export async function withClient<T>(
   work: (client: Client) => Promise<T>,
 ): Promise<T> {
   const { connectWithOverlap } = await import('../../sdk/client.js');
+  const ended = new AbortController();
   try {
-    const settings = { logger: options.logger, ...(await connectOptions(options)) };
-    const client = await connectWithOverlap(options.url, settings, overlapMsOf(settings)).catch((error: unknown) => {
-      throw error instanceof PhxQueueError && error.code === 'invalid_argument' ? new UsageError(error.message) : error;
-    });
+    const { login, ...given } = await currentOptions(options);
+    const settings = { logger: options.logger, ...given };
+    const onConnected = (transport: Transport): void => void login?.keepRenewed(transport, ended.signal);
+    const client = await connectWithOverlap(options.url, settings, overlapMsOf(settings), onConnected).catch(
+      (error: unknown) => {
+        throw error instanceof PhxQueueError && error.code === 'invalid_argument'
+          ? new UsageError(error.message)
+          : error;
+      },
+    );
     return await work(client).finally(() => client.close());
   } catch (error) {
     if (error instanceof PhxQueueError) error.message = explain(error);
     throw error;
+  } finally {
+    ended.abort();
   }
 }
 
@@ -176,12 +185,17 @@ function overlapMsOf({ failoverMs }: ConnectOptions): number | undefined {
 
 /** Reads the API key and the TLS settings that the options name. Without a key, it takes a current token of the stored sign-in. */
 export async function connectOptions(options: ClientOptions): Promise<ConnectOptions> {
+  const { login: _, ...settings } = await currentOptions(options);
+  return settings;
+}
+
+async function currentOptions(options: ClientOptions): Promise<ConnectOptions & { readonly login?: StoredLogin }> {
   const given = await givenOptions(options);
   const login = given.apiKey === undefined ? await StoredLogin.find(options.url) : undefined;
   if (login === undefined) return given;
   const transport = await openTransport(options.url, given);
   await login.renewIfNeeded(transport, { isFirst: true }).finally(() => transport.close());
-  return { ...given, apiKey: login.token };
+  return { ...given, apiKey: login.token, login };
 }
 
 /** Throws UsageError. */

@@ -6,8 +6,8 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { systemCode } from '../../common/files/disk.js';
 import { readPrivateFile, writePrivateFile } from '../../common/files/private_file.js';
 import { type KeptTokens, keepTokens, needsRenewal, renewTokens, type Tokens } from '../../common/queue_api/sign_in.js';
-import { Backoff } from '../../common/time/backoff.js';
-import { PhxError } from '../../errors.js';
+import { Backoff, pause } from '../../common/time/backoff.js';
+import { errorMessage, PhxError } from '../../errors.js';
 import { PhxQueueError } from '../../sdk/base/errors.js';
 import type { Transport } from '../../sdk/transport/transport.js';
 import type { FolderLock } from '../../wal/files.js';
@@ -16,10 +16,13 @@ import { printWarning } from './output.js';
 const FILE_BYTES_MAX = 1024 * 1024;
 /** The time limit of a renewal. It is longer than a node waits for the provider. */
 const RENEWAL_MS_MAX = 15_000;
+/** How often a command that runs for long checks whether its token is due. */
+const CHECK_MS = 500;
 const LOCK_WAIT_MS_MAX = 4 * RENEWAL_MS_MAX;
 const LOCK_BACKOFF = { first_ms: 10, longest_ms: 250 };
 
-interface Login extends KeptTokens {
+/** A stored sign-in. */
+export interface Login extends KeptTokens {
   readonly urls: readonly string[];
 }
 
@@ -52,16 +55,49 @@ export class StoredLogin {
       const request = { body: { refresh_token }, timeoutMs: RENEWAL_MS_MAX, ...options };
       return transport.request<Tokens>('POST', '/sign-in/renew', request).catch(explainRenewal);
     };
-    this.#renewal ??= changeLogins(async (logins) => {
-      // Another command may have renewed the token meanwhile, or signed out.
-      const login = loginFor(logins, this.#url_list);
-      this.#tokens = login === undefined ? { token: this.token } : await renewTokens(login, ask, refused);
-      return logins.map((each) => (each === login ? { ...this.#tokens, urls: each.urls } : each));
-    }).finally(() => {
+    this.#renewal ??= this.#renew(ask, refused).finally(() => {
       this.#renewal = undefined;
       transport.replaceKey(this.token);
     });
     await this.#renewal;
+  }
+
+  /** Renews the token in the background until `signal` fires. It reports a failure, and tries again. */
+  async keepRenewed(transport: Transport, signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      try {
+        await this.renewIfNeeded(transport, { isFirst: false });
+        await pause(CHECK_MS, signal);
+      } catch (error) {
+        if (!signal.aborted) printWarning(errorMessage(error));
+        await pause(RENEWAL_MS_MAX, signal);
+      }
+    }
+  }
+
+  async #renew(ask: (token: string, refresh_token: string) => Promise<Tokens>, refused?: string): Promise<void> {
+    try {
+      await changeLogins(async (logins) => {
+        const login = this.#adopt(logins);
+        this.#tokens = await renewTokens(this.#tokens, ask, refused);
+        return logins.map((each) => (each === login ? { ...this.#tokens, urls: each.urls } : each));
+      });
+    } catch (error) {
+      if (error instanceof PhxError || error instanceof PhxQueueError || systemCode(error) === undefined) throw error;
+      // A rotated refresh token would be lost, so the command keeps to the stored ID token while that works.
+      const problem = `cannot renew your sign-in, because ${loginsFile()} cannot be written (${systemCode(error)})`;
+      const failure = new PhxQueueError('unauthorized', `${problem}: make its folder writable, or set XDG_CONFIG_HOME`);
+      this.#adopt(await readLogins());
+      this.#tokens = await renewTokens(this.#tokens, () => Promise.reject(failure), refused);
+    }
+  }
+
+  /** Takes over what other commands have done meanwhile. After a logout, or another person's login, nothing renews the token. */
+  #adopt(logins: readonly Login[]): Login | undefined {
+    const found = loginFor(logins, this.#url_list);
+    const login = found !== undefined && subjectOf(found) === subjectOf(this.#tokens) ? found : undefined;
+    this.#tokens = login ?? { token: this.token };
+    return login;
   }
 }
 
@@ -70,11 +106,19 @@ export async function storeLogin(url_list: string, tokens: Tokens): Promise<void
   await changeLogins((logins) => [...without(logins, url_list), { urls: urlsIn(url_list), ...keepTokens(tokens) }]);
 }
 
-/** Deletes all tokens that one of the URLs of a `--url` has. Resolves to whether there were any. */
-export async function forgetLogin(url_list: string): Promise<boolean> {
-  const logins = await readLogins();
-  await changeLogins((current) => without(current, url_list));
-  return without(logins, url_list).length < logins.length;
+/** Deletes all tokens that one of the URLs of a `--url` has, and resolves to them. */
+export async function forgetLogins(url_list: string): Promise<Login[]> {
+  let forgotten: Login[] = [];
+  await changeLogins((logins) => {
+    const kept = without(logins, url_list);
+    forgotten = logins.filter((login) => !kept.includes(login));
+    return kept;
+  });
+  return forgotten;
+}
+
+function subjectOf({ token }: KeptTokens): unknown {
+  return JSON.parse(Buffer.from(token.split('.')[1] ?? '', 'base64url').toString()).sub;
 }
 
 /** The command's own request has not been sent, so its outcome is not in doubt. */

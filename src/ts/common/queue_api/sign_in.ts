@@ -12,14 +12,26 @@ export interface Tokens {
 /** What a client keeps. The times are by its own clock, which may differ from the provider's. */
 export interface KeptTokens {
   readonly token: string;
-  readonly renewal?: { readonly refresh_token: string; readonly due_ms: number; readonly expires_ms: number };
+  readonly renewal?: KeptRenewal;
+}
+
+/** What renews a kept token. */
+export interface KeptRenewal {
+  readonly refresh_token: string;
+  readonly due_ms: number;
+  readonly expires_ms: number;
+  /** The start of the sign-in, which tells it from others, and the number of its renewals so far. */
+  readonly began_ms: number;
+  readonly count: number;
 }
 
 /** A token is renewed after half of its lifetime, so that it does not expire during a request. */
-export function keepTokens({ token, renewal }: Tokens): KeptTokens {
+export function keepTokens({ token, renewal }: Tokens, old?: KeptRenewal): KeptTokens {
   if (renewal === undefined) return { token };
   const [{ refresh_token, expires_in_ms }, now_ms] = [renewal, Date.now()];
-  return { token, renewal: { refresh_token, due_ms: now_ms + expires_in_ms / 2, expires_ms: now_ms + expires_in_ms } };
+  const times = { due_ms: now_ms + expires_in_ms / 2, expires_ms: now_ms + expires_in_ms };
+  const place = old === undefined ? { began_ms: now_ms, count: 0 } : { began_ms: old.began_ms, count: old.count + 1 };
+  return { token, renewal: { refresh_token, ...times, ...place } };
 }
 
 /** `refused` is a token that has got status 401. */
@@ -39,7 +51,7 @@ export async function renewTokens(
   const { token, renewal } = kept;
   if (renewal === undefined || !needsRenewal(kept, refused)) return kept;
   try {
-    return keepTokens(await ask(token, renewal.refresh_token));
+    return keepTokens(await ask(token, renewal.refresh_token), renewal);
   } catch (error) {
     if (token === refused || Date.now() >= renewal.expires_ms) throw error;
     return { token, renewal: { ...renewal, due_ms: Math.min(Date.now() + RETRY_MS, renewal.expires_ms) } };

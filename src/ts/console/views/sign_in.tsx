@@ -7,13 +7,33 @@ import { Field, type FieldReader, onSubmit } from '../components/fields.js';
 import { signIn } from '../session.js';
 import { has_provider, leaveForProvider } from '../single_sign_on.js';
 
-/** Offers single sign-on, and asks for an API key. `reason` says why the previous session or sign-in has ended. */
-export function SignIn({ reason }: { reason: string | undefined }): JSX.Element {
+interface Props {
+  /** Why the previous session or sign-in has ended. */
+  readonly reason: string | undefined;
+  /** The provider would sign the same account in again without asking. */
+  readonly lacks_role: boolean | undefined;
+}
+
+/** Offers single sign-on, and asks for an API key. */
+export function SignIn({ reason, lacks_role }: Props): JSX.Element {
   const [error, setError] = useState<string>();
+  const [is_leaving, setLeaving] = useState(false);
   useEffect(() => {
     document.title = 'Sign in · PhxQueue';
+    // The Back button may restore the page as it was when it left for the provider.
+    const reset = (): void => setLeaving(false);
+    addEventListener('pageshow', reset);
+    return () => removeEventListener('pageshow', reset);
   }, []);
   const showFailure = (failure: Error): void => setError(failure.message);
+  const leave = (change_account: boolean): void => {
+    setError(undefined);
+    setLeaving(true);
+    leaveForProvider(change_account).catch((failure: Error) => {
+      setLeaving(false);
+      showFailure(failure);
+    });
+  };
   const submit = async (field: FieldReader): Promise<void> => {
     const secret = field('secret').trim();
     // A header cannot hold other characters, so the request would fail without a reply.
@@ -33,10 +53,16 @@ export function SignIn({ reason }: { reason: string | undefined }): JSX.Element 
       </p>
       {(error ?? reason) !== undefined && <Notice tone="bad">{error ?? reason}</Notice>}
       {has_provider && (
-        <button type="button" class="primary" onClick={() => leaveForProvider().catch(showFailure)}>
+        <button type="button" class="primary" onClick={() => leave(false)}>
           Use single sign-on
         </button>
       )}
+      {lacks_role && (
+        <button type="button" onClick={() => leave(true)}>
+          Use another account
+        </button>
+      )}
+      {is_leaving && <p role="status">Waiting for the provider…</p>}
       <Field label="API key" name="secret" type="password" required autofocus={!has_provider} />
       <button type="submit" class={has_provider ? undefined : 'primary'}>
         Sign in

@@ -9,7 +9,6 @@ import type {
   TokenEndpointResponseHelpers,
 } from 'openid-client';
 import type { Tokens } from '../../common/queue_api/sign_in.js';
-import { TokenBucket } from '../../common/throttling/token_bucket.js';
 import { errorMessage } from '../../errors.js';
 import { ApiError, invalidField } from '../api/problem.js';
 import type { Oidc } from '../auth/oidc/oidc.js';
@@ -17,10 +16,16 @@ import { readClientSecret } from '../auth/oidc/settings.js';
 import { TokenRefusal } from '../auth/oidc/token.js';
 import { sharedCall } from '../cluster/shared_call.js';
 import { explainFailedRenewal, explainFailure, isClientRefused, type Library } from './failures.js';
+import { FairQueue, type Source } from './fair_queue.js';
+import {
+  checkOfflineEnd,
+  decodeRefreshToken,
+  encodeRefreshToken,
+  OFFLINE_HOURS_MAX,
+  type RefreshToken,
+} from './offline.js';
 import type { CodeFlow, DeviceFlow, Pending } from './routes.js';
 
-/** Anyone can call the steps, so each may ask the provider only this often in a second. */
-export const PROVIDER_CALLS_PER_S = 10;
 /** Shorter than the time for which the console and the command line wait. */
 const PROVIDER_TIMEOUT_S = 10;
 /** How long one check that the provider is up serves all sign-ins. */
@@ -32,18 +37,15 @@ const POLL_INTERVAL_S = 5;
 /** The `device_code` of a client is the PKCE verifier, "~" and the provider's code, because no node remembers the verifier. */
 const DEVICE_CODE = /^([\w-]{43})~(.+)$/;
 
-/** At this many buckets, the idle ones go. */
-const BUCKETS_MAX = 1_000;
-
-type Step = 'code' | 'device' | 'poll' | 'renew';
+type Step = 'code' | 'device' | 'poll' | 'renew' | 'revoke';
+type TokenReply = TokenEndpointResponse & TokenEndpointResponseHelpers;
 
 /** Talks to the provider. Each step rejects with an error whose message tells a person why it has failed. */
 export class Flows {
   readonly #oidc: Oidc;
   readonly #library: Library;
   readonly #fail = (error: unknown): never => explainFailure(this.#library, error);
-  /** By step and person. */
-  readonly #buckets = new Map<string, TokenBucket>();
+  readonly #queue = new FairQueue();
   /** It is separate from the reads of signing keys, so that sign-ins cannot use up their limit. */
   readonly #probe: () => Promise<unknown>;
 
@@ -54,7 +56,7 @@ export class Flows {
   }
 
   /** The provider accepts only a `redirect_uri` that is registered with it, so no node needs to know its public URL. */
-  async startCodeFlow(redirect_uri: string): Promise<CodeFlow> {
+  async startCodeFlow(redirect_uri: string, changes_account: boolean): Promise<CodeFlow> {
     parseUrl('redirect_uri', redirect_uri);
     // Otherwise the browser would leave the console, which still takes a key, for an error page.
     await this.#probe().catch((error: unknown) => {
@@ -65,7 +67,7 @@ export class Flows {
     const url = this.#library.buildAuthorizationUrl(configuration, {
       ...this.#wantedClaims(configuration),
       redirect_uri,
-      ...this.#offlineAccess(configuration),
+      ...this.#prompts(configuration, changes_account),
       ...(await this.#challenge(verifier)),
       state: derive(verifier, 'state'),
       nonce: derive(verifier, 'nonce'),
@@ -74,7 +76,7 @@ export class Flows {
   }
 
   /** Checks the nonce of the ID token. */
-  async finishCodeFlow(callback_url: string, verifier: string): Promise<Tokens> {
+  async finishCodeFlow(source: Source, callback_url: string, verifier: string): Promise<Tokens> {
     const url = parseUrl('callback_url', callback_url);
     const state = derive(verifier, 'state');
     // The library checks it too, but only after the step has been counted.
@@ -82,11 +84,11 @@ export class Flows {
       throw new TokenRefusal('state', 'the state is wrong, so this browser tab has not started the sign-in: try again');
     }
     const checks = { pkceCodeVerifier: verifier, expectedState: state, expectedNonce: derive(verifier, 'nonce') };
-    const reply = this.#ask('code', (client) => this.#library.authorizationCodeGrant(client, url, checks));
-    return tokensOf(await reply.catch(this.#fail));
+    const reply = this.#ask('code', source, (client) => this.#library.authorizationCodeGrant(client, url, checks));
+    return this.#tokensOf(await reply.catch(this.#fail));
   }
 
-  async startDeviceFlow(): Promise<DeviceFlow> {
+  async startDeviceFlow(source: Source): Promise<DeviceFlow> {
     if ((await this.#metadata()).device_authorization_endpoint === undefined) {
       throw new ApiError(
         'conflict',
@@ -96,7 +98,7 @@ export class Flows {
     // Keycloak requires PKCE here too, if the client requires it at all.
     const verifier = this.#library.randomPKCECodeVerifier();
     const challenge = await this.#challenge(verifier);
-    const reply = await this.#ask('device', (client) => {
+    const reply = await this.#ask('device', source, (client) => {
       client[this.#library.customFetch] = fetchDeviceReply;
       return this.#library.initiateDeviceAuthorization(client, { ...this.#wantedClaims(client), ...challenge });
     }).catch(this.#fail);
@@ -110,11 +112,13 @@ export class Flows {
   }
 
   /** Asks the provider once, so that no request waits for a person. Resolves to the tokens if there are any. */
-  async pollDeviceFlow(code_with_verifier: string): Promise<Tokens | Pending> {
+  async pollDeviceFlow(source: Source, code_with_verifier: string): Promise<Tokens | Pending> {
     const [, code_verifier, device_code = code_with_verifier] = DEVICE_CODE.exec(code_with_verifier) ?? [];
     const parameters = { device_code, ...(code_verifier !== undefined && { code_verifier }) };
-    return this.#ask('poll', (client) => this.#library.genericGrantRequest(client, DEVICE_GRANT, parameters)).then(
-      tokensOf,
+    return this.#ask('poll', source, (client) =>
+      this.#library.genericGrantRequest(client, DEVICE_GRANT, parameters),
+    ).then(
+      (reply) => this.#tokensOf(reply),
       (error: unknown) => {
         const code = error instanceof this.#library.ResponseBodyError ? error.error : undefined;
         return code === 'authorization_pending' || code === 'slow_down'
@@ -124,26 +128,55 @@ export class Flows {
     );
   }
 
-  /**
-   * Gets new tokens for as long as the provider renews them. The holder of an `old_token`, even an expired one,
-   * has a limit of their own, so that a flood of anonymous calls cannot block their renewal.
-   */
-  async renew(refresh_token: string, old_token: string | undefined): Promise<Tokens> {
-    const subject = old_token === undefined ? undefined : await this.#oidc.subjectOf(old_token);
-    const asking = this.#ask('renew', (client) => this.#library.refreshTokenGrant(client, refresh_token), subject);
-    const reply = await asking.catch((error: unknown) => explainFailedRenewal(this.#library, error, refresh_token));
-    const tokens = tokensOf(reply, refresh_token);
+  /** Gets new tokens for as long as the provider renews them. */
+  async renew(source: Source, refresh_token: string, old_token: string | undefined): Promise<Tokens> {
+    const old = decodeRefreshToken(refresh_token, readClientSecret(this.#oidc.settings));
+    if (this.#is_offline || old.ends_at_ms !== undefined) checkOfflineEnd(old, this.#oidc.now_ms());
+    const subject = await this.#oidc.subjectOf(old_token ?? '');
+    const reply = await this.#ask('renew', ownSource(subject) ?? source, (client) =>
+      this.#library.refreshTokenGrant(client, old.token),
+    ).catch((error: unknown) => explainFailedRenewal(this.#library, error, old.token));
+    const tokens = await this.#tokensOf(reply, old);
     if (subject !== undefined && reply.claims()?.sub !== subject)
       throw new TokenRefusal('answer', 'the refresh token belongs to another person than the ID token');
     return tokens;
+  }
+
+  /** Revokes a refresh token (RFC 7009). Resolves to false if the provider has no endpoint for that. */
+  async revoke(source: Source, refresh_token: string, old_token: string | undefined): Promise<boolean> {
+    if (!(await this.#metadata()).revocation_endpoint) return false;
+    const { token } = decodeRefreshToken(refresh_token);
+    const subject = await this.#oidc.subjectOf(old_token ?? '');
+    await this.#ask('revoke', ownSource(subject) ?? source, (client) =>
+      this.#library.tokenRevocation(client, token, { token_type_hint: 'refresh_token' }),
+    ).catch((error: unknown) => explainFailure(this.#library, error, token));
+    return true;
+  }
+
+  get #is_offline(): boolean {
+    return this.#oidc.settings.scopes?.includes(OFFLINE) === true;
+  }
+
+  /** A provider that does not rotate refresh tokens may send none with a renewal. */
+  async #tokensOf(reply: TokenReply, old?: RefreshToken): Promise<Tokens> {
+    const [{ id_token, access_token, refresh_token: next = old?.token }, claims] = [reply, reply.claims()];
+    if (id_token === undefined || claims === undefined) {
+      throw new TokenRefusal('no token', 'the provider has sent no ID token: allow the scope "openid" for this client');
+    }
+    const token = await this.#oidc.bearerOf(id_token, access_token);
+    if (next === undefined) return { token };
+    const first_end_ms = this.#is_offline ? Math.floor(this.#oidc.now_ms()) + OFFLINE_HOURS_MAX * 3_600_000 : undefined;
+    const ends_at_ms = old?.ends_at_ms ?? first_end_ms;
+    const refresh_token = encodeRefreshToken({ token: next, ends_at_ms }, readClientSecret(this.#oidc.settings));
+    return { token, renewal: { refresh_token, expires_in_ms: Math.max(0, 1_000 * claims.exp - Date.now()) } };
   }
 
   /**
    * Makes a request as the client. A provider does not say which of its ways to authenticate a client is registered for,
    * so a refusal of the client leads to the next way. If it refuses all, the first refusal counts.
    */
-  async #ask<Reply>(step: Step, request: (client: Configuration) => Promise<Reply>, subject = ''): Promise<Reply> {
-    this.#admit(`${step} ${subject}`);
+  async #ask<Reply>(step: Step, source: Source, request: (client: Configuration) => Promise<Reply>): Promise<Reply> {
+    await this.#queue.turn(source);
     const metadata = await this.#metadata();
     let refusal: unknown;
     for (const way of waysToAuthenticate(this.#library, metadata, readClientSecret(this.#oidc.settings), step)) {
@@ -155,20 +188,6 @@ export class Flows {
       }
     }
     throw refusal;
-  }
-
-  #admit(name: string): void {
-    if (this.#buckets.size >= BUCKETS_MAX) {
-      // A bucket is full again after a second.
-      for (const [each, { touched_at_ms }] of this.#buckets)
-        if (performance.now() - touched_at_ms > 1_000) this.#buckets.delete(each);
-    }
-    const per_min = 60 * PROVIDER_CALLS_PER_S;
-    // A bucket that has been filling for ever starts full.
-    const bucket = this.#buckets.get(name) ?? new TokenBucket(per_min, Number.NEGATIVE_INFINITY);
-    this.#buckets.set(name, bucket);
-    if (bucket.take(1, per_min, performance.now()).granted > 0) return;
-    throw new ApiError('rate_limited', 'this node has too many sign-ins at once: try again, or use an API key');
   }
 
   async #challenge(verifier: string): Promise<Record<string, string>> {
@@ -207,11 +226,25 @@ export class Flows {
     };
   }
 
-  /** Google refuses the scope `offline_access`, and gives a refresh token only for these parameters. */
-  #offlineAccess(configuration: Configuration): Record<string, string> {
-    const is_wanted = this.#oidc.settings.scopes?.includes(OFFLINE) && lacksOfflineScope(configuration);
-    return is_wanted ? { access_type: 'offline', prompt: 'consent' } : {};
+  /** The parameters that make the provider give an offline token, and ask for the account although it has a session. */
+  #prompts(configuration: Configuration, changes_account: boolean): Record<string, string> {
+    const metadata = configuration.serverMetadata();
+    // OpenID Connect Core 11 requires consent. Entra ID does not, and refuses it where only admins may consent.
+    const needs_consent = this.#is_offline && metadata['cloud_instance_name'] === undefined;
+    // Every provider must know `login`, but Google documents only `select_account`.
+    const account = metadata.issuer === 'https://accounts.google.com' ? 'select_account' : 'login';
+    const prompt = [...(changes_account ? [account] : []), ...(needs_consent ? ['consent'] : [])].join(' ');
+    return {
+      ...(prompt !== '' && { prompt }),
+      // Google refuses the scope `offline_access`, and takes this in its place.
+      ...(this.#is_offline && lacksOfflineScope(configuration) && { access_type: 'offline' }),
+    };
   }
+}
+
+/** The holder of an ID token, even an expired one, does not wait among the anonymous callers. */
+function ownSource(subject: string | undefined): Source | undefined {
+  return subject === undefined ? undefined : ['person', subject];
 }
 
 /**
@@ -259,16 +292,6 @@ async function fetchDeviceReply(...[url, options]: Parameters<CustomFetch>): Pro
 
 function lacksOfflineScope(configuration: Configuration): boolean {
   return configuration.serverMetadata().scopes_supported?.includes(OFFLINE) === false;
-}
-
-/** A provider that does not rotate refresh tokens may send none with a renewal. */
-function tokensOf(reply: TokenEndpointResponse & TokenEndpointResponseHelpers, old_refresh_token?: string): Tokens {
-  const [{ id_token: token, refresh_token = old_refresh_token }, claims] = [reply, reply.claims()];
-  if (token === undefined || claims === undefined) {
-    throw new TokenRefusal('no token', 'the provider has sent no ID token: allow the scope "openid" for this client');
-  }
-  if (refresh_token === undefined) return { token };
-  return { token, renewal: { refresh_token, expires_in_ms: Math.max(0, 1_000 * claims.exp - Date.now()) } };
 }
 
 function parseUrl(field: string, text: string): URL {

@@ -14,6 +14,7 @@ import { type Static, Type } from '../api/schema.js';
 import type { Auth } from '../auth/auth.js';
 import type { Oidc } from '../auth/oidc/oidc.js';
 import { TokenRefusal } from '../auth/oidc/token.js';
+import { type Source, sourceOf } from './fair_queue.js';
 import { Flows } from './flows.js';
 
 const COMMON = { method: 'POST', access: 'public', body_bytes_max: 16 * 1024 } as const;
@@ -82,11 +83,17 @@ export async function signInRoutes(auth: Auth, oidc: Oidc): Promise<Route[]> {
       name: 'startCodeFlow',
       summary: 'Start a sign-in in a browser',
       body: Type.Object(
-        { redirect_uri: Type.String({ description: "The console's URL, or a program's URL on loopback." }) },
+        {
+          redirect_uri: Type.String({ description: "The console's URL, or a program's URL on loopback." }),
+          change_account: Type.Optional(
+            Type.Boolean({ description: 'Makes the provider ask for the account, even if it has a session.' }),
+          ),
+        },
         CLOSED,
       ),
       replies: { 200: CodeFlow },
-      handle: async (call) => secretReply(await logged(call, flows.startCodeFlow(call.body.redirect_uri))),
+      handle: async (call) =>
+        secretReply(await logged(call, flows.startCodeFlow(call.body.redirect_uri, call.body.change_account === true))),
     }),
     route({
       ...COMMON,
@@ -102,7 +109,10 @@ export async function signInRoutes(auth: Auth, oidc: Oidc): Promise<Route[]> {
       ),
       replies: { 200: SignedIn },
       handle: async (call) =>
-        signedIn(call, await logged(call, flows.finishCodeFlow(call.body.callback_url, call.body.verifier))),
+        signedIn(
+          call,
+          await logged(call, flows.finishCodeFlow(callSource(call), call.body.callback_url, call.body.verifier)),
+        ),
     }),
     route({
       ...COMMON,
@@ -110,7 +120,7 @@ export async function signInRoutes(auth: Auth, oidc: Oidc): Promise<Route[]> {
       name: 'startDeviceFlow',
       summary: 'Start a sign-in of a program without a browser',
       replies: { 200: DeviceFlow },
-      handle: async (call) => secretReply(await logged(call, flows.startDeviceFlow())),
+      handle: async (call) => secretReply(await logged(call, flows.startDeviceFlow(callSource(call)))),
     }),
     route({
       ...COMMON,
@@ -120,7 +130,7 @@ export async function signInRoutes(auth: Auth, oidc: Oidc): Promise<Route[]> {
       body: Type.Object({ device_code: Type.String({ minLength: 1 }) }, CLOSED),
       replies: { 200: SignedIn, 202: Pending },
       async handle(call) {
-        const result = await logged(call, flows.pollDeviceFlow(call.body.device_code));
+        const result = await logged(call, flows.pollDeviceFlow(callSource(call), call.body.device_code));
         return 'token' in result ? signedIn(call, result) : new Reply(result, { status: 202 });
       },
     }),
@@ -133,11 +143,32 @@ export async function signInRoutes(auth: Auth, oidc: Oidc): Promise<Route[]> {
       replies: { 200: Type.Object(TOKENS) },
       // The roles are left to the next request: a failure of their check would lose a rotated refresh token.
       async handle(call) {
-        const old_token = call.headers.authorization?.split(' ').at(-1);
-        return secretReply(await logged(call, flows.renew(call.body.refresh_token, old_token)).catch(markUnknown));
+        const renewal = flows.renew(callSource(call), call.body.refresh_token, bearerOf(call));
+        return secretReply(await logged(call, renewal).catch(markUnknown));
       },
     }),
+    route({
+      ...COMMON,
+      url: '/sign-in/revoke',
+      name: 'revokeSignIn',
+      summary: 'Revoke a refresh token at the provider, with the ID token as the bearer token',
+      body: Type.Object({ refresh_token: Type.String({ minLength: 1 }) }, CLOSED),
+      replies: {
+        200: Type.Object({ revoked: Type.Boolean({ description: 'False if the provider cannot revoke tokens.' }) }),
+      },
+      handle: async (call) => ({
+        revoked: await logged(call, flows.revoke(callSource(call), call.body.refresh_token, bearerOf(call))),
+      }),
+    }),
   ];
+}
+
+function callSource({ caller, headers }: Call): Source {
+  return sourceOf(caller.address, headers['x-forwarded-for']);
+}
+
+function bearerOf({ headers }: Call): string | undefined {
+  return headers.authorization?.split(' ').at(-1);
 }
 
 /** The provider may have used up the refresh token, so a client must not send it again at once. */

@@ -1,5 +1,5 @@
 /** Signs the command line in at a real provider. */
-import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { chmodSync, existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { advanceClusterTime } from '../../../gateway/auth/cluster_time.js';
@@ -7,6 +7,7 @@ import { ADMIN, addKeyedGateway, startStore } from '../../../gateway/auth/fixtur
 import { HOUR_MS } from '../../../gateway/fixture.js';
 import { expireTokens, type SignInSetup, secretsIn, startWithProvider } from '../../../gateway/sign_in/fixture.js';
 import { scratchFolder } from '../../../support/folders.js';
+import { like } from '../../../support/like.js';
 import { PHXQUEUE, Run } from '../../../support/processes.js';
 import { until } from '../../../support/waiting.js';
 
@@ -14,11 +15,16 @@ function linkOf({ stderr }: Run): string {
   return /http\S+/.exec(stderr)?.[0] ?? '';
 }
 
+function makeDue(file: string): void {
+  writeFileSync(file, readFileSync(file, 'utf8').replace(/"due_ms":[\d.]+/, '"due_ms":0'));
+}
+
 /** A user with an empty home folder. */
 function newUser(t: ExecutionContext, url: string) {
   const home = scratchFolder(t);
-  function start(line: string, env: NodeJS.ProcessEnv = {}): Run {
-    const run = new Run(PHXQUEUE, line.split(' '), {
+  function start(line: string, env: NodeJS.ProcessEnv = {}, wrapper: readonly string[] = []): Run {
+    const [command = '', ...args] = [...wrapper, PHXQUEUE, ...line.split(' ')];
+    const run = new Run(command, args, {
       env: { HOME: home, XDG_CONFIG_HOME: undefined, PHXQUEUE_URL: url, BROWSER: 'true', ...env },
     });
     t.teardown(() => void run.child.kill());
@@ -58,8 +64,53 @@ test('login stores a private token for its URL alone, which yields to a key, and
   }
 
   t.deepEqual((await start(`logout --json --url ${other_url}`).succeeded()).json, [{ was_signed_in: false }]);
-  t.is((await start('logout').succeeded()).stdout, 'Signed out.\n');
+  like(t, await start('logout').succeeded(), { stdout: 'Signed out.\n', stderr: '' });
   t.false(existsSync(file));
+  const refresh_token = setup.provider.tokens.at(-1);
+  t.is((await setup.api.call(null, 'POST /sign-in/renew', { refresh_token })).status, 401, 'it is revoked');
+});
+
+test('logout deletes the tokens while the provider is down, and says that they are not revoked', async (t) => {
+  const setup = await startWithProvider(t);
+  const { file, start, logIn } = newUser(t, setup.api.gateway.url);
+  await logIn(setup, 'ada');
+  setup.provider.is_down = true;
+  t.regex((await start('logout').succeeded()).stderr, /not revoked: .*cannot reach the provider/);
+  t.false(existsSync(file));
+});
+
+test('a command with a read-only folder uses its token to the end, and leaves the refresh token unused', async (t) => {
+  const setup = await startWithProvider(t);
+  const { file, start, logIn } = newUser(t, setup.api.gateway.url);
+  // Root could write to any folder.
+  const wrapper = process.getuid?.() === 0 ? ['setpriv', '--bounding-set=-dac_override'] : [];
+  await logIn(setup, 'ada');
+  makeDue(file);
+  chmodSync(dirname(file), 0o500);
+  await start('queue list', {}, wrapper).succeeded();
+  await expireTokens(setup, 2);
+  t.regex((await start('queue list', {}, wrapper).ended()).stderr, /logins.json cannot be written \(EACCES\)/);
+  t.is(setup.provider.tokens.length, 3);
+  chmodSync(dirname(file), 0o700);
+  await start('queue list', {}, wrapper).succeeded();
+});
+
+test("a command that is running does not take another person's later login", async (t) => {
+  const people = { ada: ['workers'], bob: ['workers'] };
+  const setup = await startWithProvider(t, { people }, { oidc_role: ['workers=worker'] });
+  const { api } = setup;
+  await api.newKey({ receive: '*' }, { name: 'worker' });
+  const { start, logIn } = newUser(t, api.gateway.url);
+  await start('queue create orders', { PHXQUEUE_API_KEY: ADMIN }).succeeded();
+  await logIn(setup, 'ada');
+  const run = start('receive orders --follow --ack');
+  await api.admin('POST /v1/queues/orders/messages', { messages: [{ body: 'before' }] });
+  await run.prints('before');
+  setup.provider.changed_claims = { exp: Math.floor((Date.now() + 3 * HOUR_MS) / 1_000) };
+  await logIn(setup, 'bob');
+  await advanceClusterTime(api.gateway, 2 * HOUR_MS);
+  await api.admin('POST /v1/queues/orders/messages', { messages: [{ body: 'afterwards' }] });
+  await t.throwsAsync(run.prints('afterwards'), { message: /the token has expired/ });
 });
 
 test('a token works for each of its URLs, and says to log in again once it has expired without a refresh token', async (t) => {
@@ -80,9 +131,8 @@ test('parallel commands renew a sign-in once, and access ends with the session a
   const { api, provider } = setup;
   const { file, start, logIn } = newUser(t, api.gateway.url);
   const renewals = (): number => provider.requests.filter((path) => path === '/token').length - 1;
-  const makeDue = (): void => writeFileSync(file, readFileSync(file, 'utf8').replace(/"due_ms":[\d.]+/, '"due_ms":0'));
   await logIn(setup, 'ada');
-  makeDue();
+  makeDue(file);
   await Promise.all([1, 2, 3].map(() => start('queue list').succeeded()));
   t.is(renewals(), 1);
 
@@ -91,7 +141,7 @@ test('parallel commands renew a sign-in once, and access ends with the session a
   await start('queue list').succeeded();
   t.is(renewals(), 2);
 
-  makeDue();
+  makeDue(file);
   provider.is_down = true;
   await start('queue list').succeeded();
   provider.is_down = false;
@@ -125,7 +175,7 @@ test('a login that fails says why, and stores nothing', async (t) => {
   const setup = await startWithProvider(t);
   const { file, logIn } = newUser(t, setup.api.gateway.url);
   for (const [name, reason] of [
-    ['bob', /error: .*sales/],
+    ['bob', /error: .*bob@example.com.*sales.*--change-account/s],
     [null, /error: .*access_denied/],
   ] as const) {
     const { status, stderr } = await logIn(setup, name);
@@ -147,6 +197,13 @@ test('login opens the browser, and waits on loopback for its own sign-in, also b
   t.regex(await (await fetch(callback)).text(), /You are signed in/);
   t.regex((await run.succeeded()).stdout, /^Signed in as ada@example.com/);
   t.false(provider.requests.includes('/device/auth'));
+});
+
+test('login --change-account makes the provider ask for the account', async (t) => {
+  const { api } = await startWithProvider(t);
+  const run = newUser(t, api.gateway.url).start('login --change-account');
+  await run.prints('redirect URI', 'stderr');
+  t.is(new URL(linkOf(run)).searchParams.get('prompt'), 'login');
 });
 
 test('login uses the device flow over SSH', async (t) => {

@@ -1,12 +1,13 @@
 /** The commands that sign a person in through OpenID Connect, and out again. */
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
+import { errorMessage } from '../../../errors.js';
 import type { CodeFlow, DeviceFlow, Pending, SignedIn } from '../../../gateway/sign_in/routes.js';
 import { PhxQueueError } from '../../../sdk/base/errors.js';
 import { type Api, withApi } from '../api.js';
 import { type Browser, Callback, findBrowser, openPage } from '../browser.js';
 import { addClientCommand, type ClientOptions } from '../command.js';
-import { forgetLogin, storeLogin } from '../logins.js';
+import { forgetLogins, type Login, storeLogin } from '../logins.js';
 import { print, printable, printError, printResult, printWarning } from '../output.js';
 
 /** What RFC 8628 adds to the pause when the provider asks for fewer requests. */
@@ -14,6 +15,7 @@ const SLOW_DOWN_MS = 5_000;
 
 interface LoginOptions extends ClientOptions {
   readonly device?: boolean;
+  readonly changeAccount?: boolean;
 }
 
 export function register(program: Command): void {
@@ -26,10 +28,16 @@ export function register(program: Command): void {
     examples: ['phxqueue login --url https://queue.example.com', 'phxqueue login --device'],
   })
     .option('--device', 'Print a link and a code for a browser on any device.')
+    .addOption(
+      new Option(
+        '--change-account',
+        'Make the provider ask for the account, even if the browser is signed in.',
+      ).conflicts('device'),
+    )
     .action(login);
   addClientCommand(program, 'logout', {
-    summary: 'Delete the tokens that `phxqueue login` has stored for a URL.',
-    details: 'A copy of them stays valid until the provider revokes them, or they expire.',
+    summary: 'Delete the tokens that `phxqueue login` has stored for a URL, and revoke them.',
+    details: 'The provider revokes the refresh token. A copy of the ID token stays valid until it expires.',
     examples: ['phxqueue logout --url https://queue.example.com'],
   }).action(logout);
 }
@@ -38,7 +46,7 @@ async function login(options: LoginOptions): Promise<void> {
   const browser = options.device ? undefined : findBrowser();
   const signed_in = await withApi(
     options,
-    (api) => (browser === undefined ? runDeviceFlow(api) : runCodeFlow(api, browser)).catch(explainFailure),
+    (api) => (browser === undefined ? runDeviceFlow(api) : runCodeFlow(api, browser, options)).catch(explainFailure),
     { ignores_login: true },
   );
   await storeLogin(options.url, signed_in);
@@ -53,11 +61,11 @@ async function login(options: LoginOptions): Promise<void> {
   printResult(options, { person, expires_at }, () => print(`Signed in as ${name} ${end}.`));
 }
 
-async function runCodeFlow(api: Api, browser: Browser): Promise<SignedIn> {
+async function runCodeFlow(api: Api, browser: Browser, { changeAccount }: LoginOptions): Promise<SignedIn> {
   const callback = await Callback.listen();
   try {
     const { url, verifier } = await api.request<CodeFlow>('POST', '/sign-in/code', {
-      body: { redirect_uri: callback.url },
+      body: { redirect_uri: callback.url, change_account: changeAccount },
     });
     printError(`Sign in with your browser. If it does not open, visit ${printable(url)}`);
     printError(`If the provider refuses the redirect URI ${callback.url}, register it there, or use --device.`);
@@ -94,6 +102,11 @@ function slowDown(error: unknown): Pending {
 /** The usual hint for a refusal, which is to sign in, would not help here. */
 function explainFailure(error: unknown): never {
   if (!(error instanceof PhxQueueError)) throw error;
+  if (error.code === 'forbidden') {
+    throw new Error(
+      `${error.message}\nTo use another account, run "phxqueue login --change-account", or sign out at the provider.`,
+    );
+  }
   const has_no_provider = error.code === 'route_not_found';
   throw new Error(
     has_no_provider
@@ -103,8 +116,24 @@ function explainFailure(error: unknown): never {
 }
 
 async function logout(options: ClientOptions): Promise<void> {
-  const was_signed_in = await forgetLogin(options.url);
+  const logins = await forgetLogins(options.url);
+  for (const login of logins) await revoke(login, options);
+  const was_signed_in = logins.length > 0;
   printResult(options, { was_signed_in }, () =>
     print(was_signed_in ? 'Signed out.' : `You are not signed in at ${options.url}.`),
   );
+}
+
+/** The tokens go only to the URLs of their login. */
+async function revoke({ token, renewal, urls }: Login, { apiKeyFile: _, ...options }: ClientOptions): Promise<void> {
+  if (renewal === undefined) return;
+  const body = { refresh_token: renewal.refresh_token };
+  try {
+    const { revoked } = await withApi({ ...options, url: urls.join(','), apiKey: token }, (api) =>
+      api.request<{ revoked: boolean }>('POST', '/sign-in/revoke', { body }),
+    );
+    if (!revoked) printWarning('the tokens are deleted, but the provider offers no way to revoke them');
+  } catch (error) {
+    printWarning(`the tokens are deleted, but not revoked: ${errorMessage(error).split('\n')[0]}`);
+  }
 }

@@ -13,13 +13,13 @@ const ID_TOKEN_TYPE = /^(?:application\/)?(?:id_token\+)?jwt$/i;
 export function readClaims(
   header: ProtectedHeaderParameters,
   claims: JWTPayload,
-  { client_id, groups_claim }: OidcSettings,
+  settings: OidcSettings,
   now_ms: number,
 ): IdToken {
   if (hasOtherPurpose(header, claims)) {
     throw new TokenRefusal('type', 'the token is not an ID token, but an access token or one with another purpose');
   }
-  checkAudience(claims, client_id);
+  checkAudience(claims, settings.client_id);
   const { sub, exp, iat, nbf = iat } = claims;
   if (typeof sub !== 'string' || sub === '' || !isTime(exp) || !isTime(iat) || !isTime(nbf)) {
     throw new TokenRefusal('claims', 'the token lacks a valid "sub", "exp" or "iat", or has an invalid "nbf"');
@@ -29,10 +29,14 @@ export function readClaims(
   if (Math.max(iat, nbf) * 1000 > now_ms + CLOCK_SKEW_MS) {
     throw new TokenRefusal('early', 'the token is not valid yet: check the clocks of the provider and the cluster');
   }
+  return { ...readAccount(claims, settings), expires_at_ms };
+}
+
+/** Reads the person and their groups from an ID token or from UserInfo. */
+export function readAccount(claims: JWTPayload, { groups_claim }: OidcSettings): Pick<IdToken, 'person' | 'groups'> {
   const email = verifiedEmail(claims);
   return {
-    person: { subject: sub, ...(email !== undefined && { email }) },
-    expires_at_ms,
+    person: { subject: String(claims.sub), ...(email !== undefined && { email }) },
     groups: groupsIn(claims, groups_claim),
   };
 }

@@ -38,10 +38,29 @@ export async function discover(issuer: string, signal: AbortSignal): Promise<Pub
   return { metadata, findKey: createLocalJWKSet(key_set as JSONWebKeySet) };
 }
 
-async function readJson(url: string, signal: AbortSignal): Promise<Record<string, unknown>> {
+/** A reply whose status is not 200. */
+export class StatusError extends Error {
+  readonly status: number;
+
+  constructor(status: number) {
+    super(`status ${status}`);
+    this.status = status;
+  }
+}
+
+/** Reads a document of the provider. Rejects with an error that names the URL, and whose cause may be a StatusError. */
+export async function readJson(
+  url: string,
+  signal: AbortSignal,
+  headers: Record<string, string> = {},
+): Promise<Record<string, unknown>> {
   try {
     // A redirect could lead to plain HTTP.
-    const response = await fetch(url, { signal, redirect: 'manual', headers: { accept: 'application/json' } });
+    const response = await fetch(url, {
+      signal,
+      redirect: 'manual',
+      headers: { ...headers, accept: 'application/json' },
+    });
     const chunks: Uint8Array[] = [];
     let bytes = 0;
     for await (const chunk of response.body ?? []) {
@@ -49,11 +68,12 @@ async function readJson(url: string, signal: AbortSignal): Promise<Record<string
       if (bytes > DOCUMENT_BYTES_MAX) throw new Error('the reply is larger than 1 MiB');
       chunks.push(chunk);
     }
-    if (response.status !== 200) throw new Error(`status ${response.status}`);
+    if (response.status !== 200) throw new StatusError(response.status);
     return Object(JSON.parse(Buffer.concat(chunks).toString()));
   } catch (error) {
     // The message of `fetch` itself is only "fetch failed".
     const cause = error instanceof Error ? (error.cause ?? error) : error;
-    throw new Error(`${url}: ${cause instanceof SyntaxError ? 'the reply is not JSON' : errorMessage(cause)}`);
+    const reason = cause instanceof SyntaxError ? 'the reply is not JSON' : errorMessage(cause);
+    throw new Error(`${url}: ${reason}`, cause instanceof StatusError ? { cause } : {});
   }
 }

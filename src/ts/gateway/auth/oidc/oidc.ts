@@ -8,11 +8,12 @@ import {
 } from 'jose';
 import type { Logger } from '../../../common/diagnostics/logger.js';
 import type { Environment } from '../../../common/time/environment.js';
-import { readClaims } from './claims.js';
+import { readAccount, readClaims } from './claims.js';
 import { discover, type ProviderMetadata, type Published } from './discovery.js';
 import { Provider } from './provider.js';
 import type { OidcSettings } from './settings.js';
 import { type IdToken, quoted, TokenRefusal } from './token.js';
+import { belongsTo, UserInfo } from './user_info.js';
 
 export type { ProviderMetadata };
 
@@ -24,6 +25,7 @@ export class Oidc {
   readonly settings: OidcSettings;
   readonly #environment: Environment;
   readonly #provider: Provider;
+  readonly #user_info = new UserInfo();
 
   /** It does not wait for the provider. The wall clock of `environment` decides whether a token has expired. */
   constructor(settings: OidcSettings, environment: Environment, logger: Logger) {
@@ -43,7 +45,8 @@ export class Oidc {
   }
 
   /** Rejects with TokenRefusal, or with QueueError `unavailable` if only the provider could tell. */
-  async verify(token: string): Promise<IdToken> {
+  async verify(bearer: string): Promise<IdToken> {
+    const [token, access_token] = split(bearer);
     const { header, claims } = decode(token);
     // These two checks come before the signature's, because they give a better reason and need no provider.
     if (typeof header.alg !== 'string' || !ALGORITHM.test(header.alg)) throw wrongAlgorithm(header.alg);
@@ -52,11 +55,33 @@ export class Oidc {
       throw new TokenRefusal('issuer', `the token has the wrong issuer: it names ${quoted(claims.iss)}, but ${ours}`);
     }
     await this.#checkSignature(token, header.alg);
-    return readClaims(header, claims, this.settings, this.#environment.wall_ms());
+    const id_token = readClaims(header, claims, this.settings, this.now_ms());
+    if (access_token === undefined) return id_token;
+    const endpoint = (await this.metadata())['userinfo_endpoint'];
+    if (!endpoint || !belongsTo(access_token, claims, header.alg)) {
+      throw new TokenRefusal('access_token', 'the access token was not issued with the ID token');
+    }
+    const more = await this.#user_info.claimsOf(String(endpoint), access_token, id_token.person.subject);
+    const { person, groups } = readAccount(more, this.settings);
+    return { ...id_token, person: { ...person, ...id_token.person }, groups };
+  }
+
+  /** Returns the token that a client sends. It includes the access token only if the groups must come from UserInfo. */
+  async bearerOf(id_token: string, access_token: string): Promise<string> {
+    const { header, claims } = decode(id_token);
+    const lacks_groups = readAccount(claims, this.settings).groups === 'missing';
+    const can_ask = (await this.metadata())['userinfo_endpoint'] && belongsTo(access_token, claims, String(header.alg));
+    return lacks_groups && can_ask ? `${id_token}~${access_token}` : id_token;
+  }
+
+  /** The time by which tokens expire. */
+  now_ms(): number {
+    return this.#environment.wall_ms();
   }
 
   /** Returns the subject of a token that the provider has signed, whatever its age. That is no proof of any right. */
-  async subjectOf(token: string): Promise<string | undefined> {
+  async subjectOf(bearer: string): Promise<string | undefined> {
+    const [token] = split(bearer);
     try {
       const { header, claims } = decode(token);
       if (typeof header.alg !== 'string' || !ALGORITHM.test(header.alg)) return undefined;
@@ -81,6 +106,11 @@ export class Oidc {
     const second = fresh === known ? first : await signatureRefusal(token, algorithm, fresh);
     if (second !== null) throw second;
   }
+}
+
+function split(bearer: string): [id_token: string, access_token?: string] {
+  const at = bearer.indexOf('~');
+  return at < 0 ? [bearer] : [bearer.slice(0, at), bearer.slice(at + 1)];
 }
 
 function decode(token: string): { header: ProtectedHeaderParameters; claims: JWTPayload } {

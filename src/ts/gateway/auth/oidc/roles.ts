@@ -5,12 +5,13 @@ import type { OidcSettings } from './settings.js';
 import { type IdToken, type NoGroups, quoted, TokenRefusal } from './token.js';
 
 /** Returns the names of a person's keys, in the order of the roles. Throws TokenRefusal if there is none. */
-export function keyNamesOf({ groups }: IdToken, { roles, groups_claim }: OidcSettings): string[] {
-  if (typeof groups === 'string') throw new TokenRefusal('no_groups', explain(groups, groups_claim), 'forbidden');
+export function keyNamesOf({ person, groups }: IdToken, { roles, groups_claim }: OidcSettings): string[] {
+  const refusal = (kind: string, reason: string): TokenRefusal =>
+    new TokenRefusal(kind, `the account ${quoted(person.email ?? person.subject)} has no role: ${reason}`, 'forbidden');
+  if (typeof groups === 'string') throw refusal('no_groups', explain(groups, groups_claim));
   const names = [...roles].flatMap(([group, key_names]) => (groups.includes(group) ? key_names : []));
   if (names.length > 0) return [...new Set(names)];
-  const reason = `the token has no mapped group: no --oidc-role names one of ${quoted(groups)}`;
-  throw new TokenRefusal('no_role', reason, 'forbidden');
+  throw refusal('no_role', `the token has no mapped group: no --oidc-role names one of ${quoted(groups)}`);
 }
 
 function explain(reason: NoGroups, groups_claim: string): string {

@@ -2,8 +2,11 @@
 import type { Person } from '../../api/operation.js';
 import { ApiError } from '../../api/problem.js';
 
-/** Three parts in base64url, of which the first is a JSON object. An unsigned token has an empty third part. */
-const JWT = /^e[wy][\w-]+\.[\w-]+\.[\w-]*$/;
+/**
+ * Three parts in base64url, of which the first is a JSON object. An unsigned token has an empty third part.
+ * An access token may follow (user_info.ts).
+ */
+const JWT = /^e[wy][\w-]+\.[\w-]+\.[\w-]*(?:~[!-~]+)?$/;
 
 /** The facts in an ID token that has passed every check. */
 export interface IdToken {
