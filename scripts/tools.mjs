@@ -12,6 +12,10 @@ const RUST = '1.94.0';
 const conda = (...specs) => ['micromamba', 'create', '-qy', '-c', 'conda-forge', ...specs, '--prefix'];
 const pip = (...specs) => ['pip', 'install', '--quiet', '--only-binary=:all:', ...specs, '--target'];
 const npm = (...specs) => ['npm', 'install', '--ignore-scripts', '--no-audit', '--no-fund', ...specs, '--prefix'];
+const maven = (artifact) => [
+  ...['mvn', '--quiet', '--batch-mode', 'org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy'],
+  ...[`-Dartifact=${artifact}`, '-DoutputDirectory='],
+];
 const debian = (suite, arch, names) => [
   'mmdebstrap',
   '--variant=extract',
@@ -29,6 +33,9 @@ const TOOLS = {
   uv: pip('uv==0.13.8'),
   actionlint: conda('actionlint=1.7.12', 'shellcheck=0.11.0'),
   minio: conda('minio-server=2025.01.20.14.49.07', 'minio-client=2025.08.13.08.35.41'),
+  // The folder has the archive, because a server writes into its installation.
+  keycloak: maven('org.keycloak:keycloak-quarkus-dist:26.7.3:tar.gz'),
+  java: conda('openjdk=21'),
   // The tests add this folder behind .venv, which has SQLAlchemy.
   python_databases: pip('alembic==1.20.1', 'asyncpg==0.32.0', 'psycopg2-binary==2.9.13', 'SQLAlchemy==2.0.59'),
   // The releases of late 2024.
@@ -98,7 +105,8 @@ export function tool(name) {
   console.error(`Installing ${name} with ${installer} ...`);
   rmSync(folder, { recursive: true, force: true });
   mkdirSync(FOLDER, { recursive: true });
-  output(installer, [...args, folder], { stdio: ['ignore', process.stderr, process.stderr] });
+  const last = args.at(-1).endsWith('=') ? [args.at(-1) + folder] : [args.at(-1), folder];
+  output(installer, [...args.slice(0, -1), ...last], { stdio: ['ignore', process.stderr, process.stderr] });
   writeFileSync(stamp, args.join(' '));
   return folder;
 }
