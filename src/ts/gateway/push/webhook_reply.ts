@@ -1,6 +1,7 @@
 /** Reads the reply to a pushed request, within limits on its time and size. */
 
 import type { ClientRequest, IncomingMessage } from 'node:http';
+import type { PeerCertificate } from 'node:tls';
 import { parseHttpDate } from '../../common/net/http_date.js';
 import { SECRET_PREFIX } from '../../common/queue_api/push_credentials.js';
 import { cutToLength, LOG_HEADING, STACK_HEADING } from '../../common/text/error_text.js';
@@ -176,19 +177,14 @@ export class ReplyReader {
   }
 }
 
-/** OpenSSL's own messages name neither the party at fault nor a remedy. */
-function explain(error: NodeJS.ErrnoException): string {
+/** OpenSSL's own messages name no remedy, and most do not fit into the 80 characters of a group's status. */
+function explain(error: NodeJS.ErrnoException & { readonly cert?: PeerCertificate }): string {
   const [code, message] = [error.code ?? '', errorMessage(error)];
-  if (UNTRUSTED.test(code)) {
-    const remedy = 'make it send its whole chain, or give the nodes its authority in NODE_EXTRA_CA_CERTS';
-    return `the receiver's certificate is not trusted (${code}): ${remedy}`;
-  }
+  if (UNTRUSTED.test(code)) return 'untrusted certificate: check its chain, or add its CA to NODE_EXTRA_CA_CERTS';
   if (code === 'ERR_TLS_CERT_ALTNAME_INVALID') {
-    return `the receiver's certificate is not for the URL's host (${String(Reflect.get(error, 'reason'))})`;
+    return `the certificate is for another host: ${error.cert?.subjectaltname ?? error.cert?.subject?.CN}`;
   }
-  return NOT_TLS.test(message)
-    ? 'the receiver does not speak TLS on this port: check the scheme and the port of the URL'
-    : message;
+  return NOT_TLS.test(message) ? "the receiver does not speak TLS: check the URL's scheme and port" : message;
 }
 
 /** Returns the status that follows the interim replies at the start of a reply, or 0 if there is none. */

@@ -72,15 +72,11 @@ test('pushes to a receiver whose authority the node trusts, and names the host i
 });
 
 for (const [title, issue, reason] of [
-  [
-    'an unknown authority',
-    async () => untrusted.node,
-    /^the receiver's certificate is not trusted \(.+\): .*NODE_EXTRA_CA_CERTS/,
-  ],
+  ['an unknown authority', async () => untrusted.node, /^untrusted certificate: .*NODE_EXTRA_CA_CERTS$/],
   [
     'another host name',
     () => trusted.issue('other', 'node', { hosts: ['other.example.com'] }),
-    /^the receiver's certificate is not for the URL's host \(.*localhost.*other\.example\.com/,
+    /^the certificate is for another host: DNS:other\.example\.com$/,
   ],
   ['an expiry in the past', () => trusted.issue('old', 'node', { days: -1 }), /^certificate has expired$/],
 ] as const) {
@@ -97,6 +93,6 @@ for (const [title, issue, reason] of [
 test('says that the receiver of an https URL speaks plain HTTP', async (t) => {
   const { url, requests } = await startReceiver(t);
   const { lastError } = await pushTo(url.replace('http:', 'https:'));
-  t.is(await lastError(), 'the receiver does not speak TLS on this port: check the scheme and the port of the URL');
+  t.is(await lastError(), "the receiver does not speak TLS: check the URL's scheme and port");
   t.deepEqual(requests, []);
 });
