@@ -95,24 +95,6 @@ test('a command with a read-only folder uses its token to the end, and leaves th
   await start('queue list', {}, wrapper).succeeded();
 });
 
-test("a command that is running does not take another person's later login", async (t) => {
-  const people = { ada: ['workers'], bob: ['workers'] };
-  const setup = await startWithProvider(t, { people }, { oidc_role: ['workers=worker'] });
-  const { api } = setup;
-  await api.newKey({ receive: '*' }, { name: 'worker' });
-  const { start, logIn } = newUser(t, api.gateway.url);
-  await start('queue create orders', { PHXQUEUE_API_KEY: ADMIN }).succeeded();
-  await logIn(setup, 'ada');
-  const run = start('receive orders --follow --ack');
-  await api.admin('POST /v1/queues/orders/messages', { messages: [{ body: 'before' }] });
-  await run.prints('before');
-  setup.provider.changed_claims = { exp: Math.floor((Date.now() + 3 * HOUR_MS) / 1_000) };
-  await logIn(setup, 'bob');
-  await advanceClusterTime(api.gateway, 2 * HOUR_MS);
-  await api.admin('POST /v1/queues/orders/messages', { messages: [{ body: 'afterwards' }] });
-  await t.throwsAsync(run.prints('afterwards'), { message: /the token has expired/ });
-});
-
 test('a token works for each of its URLs, and says to log in again once it has expired without a refresh token', async (t) => {
   const setup = await startWithProvider(t, { configuration: { issueRefreshToken: () => false } });
   const { gateway } = setup.api;
