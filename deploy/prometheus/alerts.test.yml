@@ -476,7 +476,7 @@ tests:
         eval_time: 45m
         exp_samples: []
 
-  - name: nodes that have forgotten a stopped follower in a restart still raise an alert on the next day
+  - name: the nodes raise an alert for a stopped follower until its backup is retired
     interval: 5m
     input_series:
       - { series: 'up{job="phxqueue", instance="db1"}', values: 1x320 }
@@ -488,8 +488,7 @@ tests:
           - { labels: '{alertname="PhxQueueBackupStale", job="phxqueue"}', value: 1 }
       - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         eval_time: 26h
-        exp_samples:
-          - { labels: '{alertname="PhxQueueBackupMissing", job="phxqueue"}', value: 1 }
+        exp_samples: []
 
   - name: a follower's calls neither hide the errors of other requests nor count as such
     interval: 1m

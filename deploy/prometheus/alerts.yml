@@ -301,14 +301,11 @@ groups:
         annotations:
           summary: "The newest restorable mark of {{ $labels.job }} is more than 5 minutes old."
           runbook: docs/operations/monitoring.md#the-backup-has-stopped
-      # The age is absent if a follower is down or has no restorable mark, and on nodes that have restarted since.
+      # The age is absent if a follower is down or has no restorable mark.
       # Every follower reports its bases, even before its first mark. Removing a job ends its alert.
       - alert: PhxQueueBackupMissing
         expr: |
-          group by (namespace, job) (
-            last_over_time(phxqueue_backup_bases_total[7d])
-            or last_over_time(phxqueue_backup_reported_mark_age_seconds[7d])
-          )
+          group by (namespace, job) (last_over_time(phxqueue_backup_bases_total[7d]))
           and on (namespace, job) up
           unless on (namespace, job) (phxqueue_backup_mark_age_seconds or phxqueue_backup_reported_mark_age_seconds)
         for: 10m

@@ -46,7 +46,6 @@ import { type ShutdownOptions, shutDownGracefully, transferAllGroups } from './l
 import { isLogOf } from './log_owner.js';
 import type { ReplicaMetrics } from './metrics.js';
 import { describeMissingPeers } from './missing_peers.js';
-import { observeReportedMark, ReportedMark } from './reported_mark.js';
 import { runningReplicas } from './running_peers.js';
 import { replicaStatus } from './status.js';
 import { answerUpgrade, type ClusterId } from './upgrade_method.js';
@@ -139,8 +138,10 @@ export interface Running<Machine extends StateMachine> {
   readonly fail: (error: unknown) => void;
 }
 
-/** The hooks through which a replica winds a running service down. */
+/** The hooks through which a replica informs a running service, and winds it down. */
 export interface Serving {
+  /** Called with the time of each mark that a backup follower reports as stored. */
+  noteStoredMark?(stored_ms: number): void;
   /** Finishes the work that only a master can do. Called before each leadership transfer. */
   beforeTransfer(): Promise<void>;
   /** Answers all long-polling requests. */
@@ -157,10 +158,6 @@ export class ReplicaServer<Machine extends StateMachine> {
   readonly #no_master: NoMasterLog;
   readonly #repair: LogRepair;
   readonly #backups: BackupSessions;
-  readonly #reported_mark = new ReportedMark({
-    monotonic_ms: () => performance.now(),
-    wall_ms: () => this.#running?.node.clock.now_ms() ?? Date.now(),
-  });
   readonly #append_timer = new AppendTimer(PROCESS_ENVIRONMENT);
   /** Stop functions in startup order. Shutdown calls them in reverse. */
   readonly #stops: ((graceful: boolean) => Promise<void>)[] = [];
@@ -187,7 +184,7 @@ export class ReplicaServer<Machine extends StateMachine> {
       () => performance.now(),
       {
         freeBytes: () => diskSpace(conf.data_dir)?.free_bytes,
-        onStoredMark: (stored_ms) => this.#reported_mark.note(stored_ms),
+        onStoredMark: (stored_ms) => this.#serving?.noteStoredMark?.(stored_ms),
       },
     );
     this.#repair = replicaLogRepair(conf, identity, options);
@@ -272,7 +269,6 @@ export class ReplicaServer<Machine extends StateMachine> {
       log_quarantined: quarantined,
       disk: diskSpace(this.#parts.conf.data_dir),
       slow_disk: this.#disk?.slow_disk ?? null,
-      backup_mark: this.#reported_mark.read(),
     };
     const running = this.#running === null ? {} : replicaStatus(this.#running.node, this.#running.log);
     return { ...about, ...running, ...status() };
@@ -532,7 +528,6 @@ export class ReplicaServer<Machine extends StateMachine> {
       await serving.stop(graceful);
     });
     observeRepair(metrics, this.#repair, node);
-    if (service === 'store') observeReportedMark(metrics.registry, this.#reported_mark);
     metrics.observe({ node, log, rpc, isQuarantined: () => this.#logs.quarantined !== null });
   }
 

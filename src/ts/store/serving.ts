@@ -15,6 +15,7 @@ import type { StoreConfiguration } from './config/configuration.js';
 import { serveKeyRequests } from './keys/key_recovery.js';
 import type { StoreMetrics } from './metrics.js';
 import { clockReport, observeClock } from './named/clock_report.js';
+import { observeBackup } from './named/master/restore/backup_watch.js';
 import { memoryLimits } from './named/memory/limits.js';
 import { observeNamedQueues } from './named/metrics.js';
 import { observeMoves } from './named/move_metrics.js';
@@ -114,6 +115,7 @@ export class StoreServing implements Serving {
     this.#key_requests = serveKeyRequests(options.data_dir, this.named_queues.connection, logger);
     observeNamedQueues(options.metrics.replica, this.named_queues);
     observeClock(options.metrics.replica, this.named_queues.context);
+    observeBackup(options.metrics.registry, this.named_queues.backup);
     observeMoves(options.metrics.replica, this.named_queues.moves.driver);
   }
 
@@ -214,9 +216,14 @@ export class StoreServing implements Serving {
       clock,
       limits,
       catalog_problem,
+      backup_mark: this.named_queues.backup.read(),
       ...health,
       ...storeStatus({ machine, cursor_sync, view, stranded }),
     };
+  }
+
+  noteStoredMark(stored_ms: number): void {
+    this.named_queues.backup.note(stored_ms);
   }
 
   /** Replicates pending acknowledgements while this replica is still the master. */

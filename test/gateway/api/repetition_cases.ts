@@ -77,6 +77,7 @@ export const CLUSTER_CASES: Readonly<Record<string, ClusterCase>> = {
   createBackup: { request: ['POST /v1/backup', {}] },
   takeBackupMark: { request: TAKE_MARK },
   readBackupValues: { request: ['POST /v1/backup/values', { ranges: [{ id: 1, group: 0, from: 1, through: 1 }] }] },
+  retireBackup: { request: ['POST /v1/backup/retire', {}] },
   deleteBackupPin: { before: TAKE_MARK, request: ['DELETE /v1/backup/pins/follower'] },
 };
 
@@ -366,6 +367,7 @@ export const CASE_OF_METHOD: Readonly<Record<ChangeMethod, string>> = {
   ResetTime: 'resetTime',
   EndRestoreHold: 'resumeCluster',
   ForgetRelay: 'forgetRelay',
+  RetireBackup: 'retireBackup',
   StartMoves: 'moveQueue',
   CancelMove: 'cancelMove',
   CancelMoves: 'cancelMove',

@@ -126,6 +126,11 @@ test.serial('shows the newest stored mark, and warns of an old one without chang
   const new_ms = Date.now();
   await report(new_ms);
   t.deepEqual((await showing(new_ms)).warnings, []);
+
+  // The gateway calls only the master, and every replica forgets.
+  await call('/v1/backup/retire', {});
+  await poll<ClusterJson>('/v1/cluster', ({ backup }) => backup === null);
+  for (const replica of [0, 1, 2]) t.deepEqual(await metricOf(replica), []);
 });
 
 test('the newest mark counts, although other replicas know an older one or none', (t) => {

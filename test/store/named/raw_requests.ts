@@ -114,6 +114,7 @@ export async function prepareRequests(
     ReportRelay: { target, id: 'a', report: { name, state: 'blocked', problems: [{ code: 'a', detail: 'b' }] } },
     ListRelays: { target },
     ForgetRelay: { target, id: 'a' },
+    RetireBackup: { target },
     CheckQueues: { target, copies: [{ store_id: 1, queue_id: target.queue_id, cause: 'frozen' }], failed_stores: [1] },
     GetShare: { target },
     SetShare: { target, command: { round: 1, limit: 1, share: 1 } },

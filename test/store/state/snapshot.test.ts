@@ -405,6 +405,7 @@ test('an empty Paxos group needs no log and has an empty checkpoint', (t) => {
       cursor_gaps: [],
       last_restore: { id: '', hold: null },
       relays: new Map(),
+      last_mark: { mark_ms: 0, retirements: 0 },
     },
   });
 });

@@ -31,8 +31,9 @@ async function resume({ shop, random }: Operator): Promise<void> {
   if (shop.repairs_purges) await reversePurges(shop);
   const relay = delay(random.integer(0, 1_000)).then(() => shop.startRelay());
   const [stdout] = await Promise.all([shop.cluster.resume(), relay]);
-  const { workflows, messages }: Record<'workflows' | 'messages', { queue: string; id: string }[]> = JSON.parse(stdout);
-  const parcels = [...workflows, ...messages].filter(({ queue }) => queue === 'parcels');
+  // The drill also aborts by hand, which reaches the workflows that only waited.
+  const { workflows, waiting, messages } = JSON.parse(stdout);
+  const parcels = [...workflows, ...waiting, ...messages].filter(({ queue }) => queue === 'parcels');
   shop.listed_parcels = await Promise.all(parcels.map(({ queue, id }) => shop.client.queue<Order>(queue).get(id)));
   for (const { body } of shop.listed_parcels) if (undone_in_lost_time.has(body.id)) listed.add(body.id);
 }

@@ -123,6 +123,8 @@ function explainCommand(bytes: Uint8Array): unknown {
     }
     case CommandKind.end_restore_hold:
       return { type: 'end_restore_hold', restore_id: command.restore_id };
+    case CommandKind.last_mark:
+      return { type: 'last_mark', mark_ms: command.mark_ms };
     case CommandKind.relay:
       return {
         type: 'relay',

@@ -17,5 +17,8 @@ export function newestMark(marks: readonly ReplicaStatus['backup_mark'][]): Clus
 export function backupWarnings(backup: ClusterJson['backup']): string[] {
   if (backup === null || backup.last_mark_age_ms <= MARK_AGE_MS_MAX) return [];
   const age = formatRoughly(backup.last_mark_age_ms);
-  return [`No backup follower has stored a mark for ${age}, so the continuous backup lacks the work since then.`];
+  return [
+    `No backup follower has stored a mark for ${age}, so the continuous backup lacks the work since then. ` +
+      'Start the follower and read its log, or run "phxqueue backup retire" if the backup has ended on purpose.',
+  ];
 }

@@ -176,6 +176,8 @@ export const QUEUE_METHODS = {
   ReportRelay: { kind: 'write', request: 'RelayRequest', response: 'CountResponse', check_ms: CHECK_MS },
   ListRelays: { kind: 'read', request: 'TargetRequest', response: 'RelayList' },
   ForgetRelay: { kind: 'change', request: 'RelayRequest', response: 'CountResponse' },
+  RetireBackup: { kind: 'change', request: 'RetireBackupRequest', response: 'CountResponse',
+    needs: { method: 'last_mark' } },
   GetRoom: { kind: 'read', request: 'RoomRequest', response: 'Room' },
   InstallPartition: { kind: 'write', request: 'InstallRequest', response: 'CountResponse',
     needs: { fields: { config: [

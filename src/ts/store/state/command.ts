@@ -16,6 +16,7 @@ import { assert } from '../../errors.js';
 import { CATALOG_KIND } from '../named/replicated/catalog/feature.js';
 import { RELAY_KIND } from '../named/replicated/catalog/relay_table.js';
 import { STORE_LIST_KIND } from '../named/replicated/catalog/store_list.js';
+import { LAST_MARK_KIND } from '../named/replicated/last_mark.js';
 import { END_RESTORE_HOLD_KIND } from '../named/replicated/last_restore.js';
 import { PARTITION_KIND } from '../named/replicated/leases/command.js';
 import { BURY_KIND, DROP_KIND } from '../numbered/dead_letters/command.js';
@@ -50,6 +51,7 @@ export const CommandKind = {
   store_list: STORE_LIST_KIND,
   end_restore_hold: END_RESTORE_HOLD_KIND,
   relay: RELAY_KIND,
+  last_mark: LAST_MARK_KIND,
 } as const;
 const COMMAND_VERSION = 1;
 const SEQUENCED_ADD_VERSION = 2;

@@ -4,6 +4,7 @@ import { RELAY_TABLE_FEATURE } from '../named/replicated/catalog/relay_table.js'
 import { STORE_LIST_FEATURE } from '../named/replicated/catalog/store_list.js';
 import { CHANGES_FEATURE } from '../named/replicated/changes/records.js';
 import { COUNTER_FLOOR_FEATURE } from '../named/replicated/counter_floor.js';
+import { LAST_MARK_FEATURE } from '../named/replicated/last_mark.js';
 import { LAST_RESTORE_FEATURE } from '../named/replicated/last_restore.js';
 import { PARTITIONS_FEATURE } from '../named/replicated/leases/feature.js';
 import { DEAD_LETTERS_FEATURE } from '../numbered/dead_letters/feature.js';
@@ -35,6 +36,7 @@ export const FEATURES = {
   last_restore: LAST_RESTORE_FEATURE,
   relays: RELAY_TABLE_FEATURE,
   progress: PROGRESS_FEATURE,
+  last_mark: LAST_MARK_FEATURE,
 };
 
 type Features = typeof FEATURES;

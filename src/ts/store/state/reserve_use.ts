@@ -8,6 +8,7 @@ import { CommandKind, type StoreCommand } from './command.js';
  */
 const RESERVE_USE: Readonly<Record<StoreCommand['kind'], 'no' | 'work' | 'carry' | 'always' | 'own_rules'>> = {
   [CommandKind.delay]: 'no',
+  [CommandKind.last_mark]: 'no',
   // Only retries get this far.
   [CommandKind.add]: 'work',
   [CommandKind.audit]: 'work',

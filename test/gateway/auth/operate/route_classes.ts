@@ -85,7 +85,7 @@ export const REFUSED: readonly string[] = [
   'signalMessage signalMessageByDedupId awaitSignalRead',
   'receive ack nack extend release watchLeases recordStep suspend spawn checkWorkflowSupport failStep continueAsNew undo',
   'reportRunningSteps putSchedule deleteSchedule pauseSchedule resumeSchedule runSchedule previewSchedule putPush deletePush',
-  'createBackup takeBackupMark readBackupValues deleteBackupPin listRestoredWorkflows resumeCluster',
+  'createBackup takeBackupMark readBackupValues deleteBackupPin retireBackup listRestoredWorkflows resumeCluster',
   'addMember replaceMember removeMember addStore updateStore removeStore upgradeCluster resetTime listOldDefaults adoptDefaults',
   'moveQueue drainStore rebalance confirmStores listMoves cancelMove cancelMoves listKeys createKey revokeKey',
 ].flatMap((names) => names.split(' '));

@@ -9,6 +9,7 @@ import { StepKind } from '../../../../src/ts/protocol/queues/workflows.js';
 import { targetOf } from '../../../../src/ts/store/named/context.js';
 import type { Operation } from '../../../../src/ts/store/named/master/full_disk.js';
 import { encodeRelayCommand } from '../../../../src/ts/store/named/replicated/catalog/relay_table.js';
+import { encodeLastMark } from '../../../../src/ts/store/named/replicated/last_mark.js';
 import { encodeBury } from '../../../../src/ts/store/numbered/dead_letters/command.js';
 import { DeadLetterService } from '../../../../src/ts/store/numbered/dead_letters/service.js';
 import { encodeDelay } from '../../../../src/ts/store/numbered/delayed/command.js';
@@ -372,6 +373,7 @@ test('after every command of numbered queues has been repeated on a full disk, a
     bury: ['store_full', () => log.propose(0, bury(1))],
     fence: ['store_full', (token) => log.propose(0, encodeFence([{ queue_id: 1, consumer_group: 1, token }]))],
     relay: ['store_full', () => log.propose(0, encodeRelayCommand({ forget: 'shop' }))],
+    last_mark: ['store_full', () => log.propose(0, encodeLastMark(1))],
     progress: ['store_full', () => log.propose(0, encodeProgress({ queue_id: 1, consumer_group: 1, finished: [] }))],
     // No floor stops these two, so their requests must stop writing by themselves.
     cursors: ['no write', () => acknowledge(1n)],

@@ -239,8 +239,39 @@ test('a held cluster lists the unfinished workflows that have run, in pages', as
     ...parents.map(({ id }) => ({ queue: 'orders', group: 'default', id })),
     { queue: 'parts', group: 'default', id: child.id },
   ];
-  t.deepEqual(await run(client.restore.workflows(state, { limit: 10 })), { count: 4, workflows });
-  t.deepEqual(await run(client.restore.workflows(state, { limit: 2 })), { count: 4, workflows: workflows.slice(0, 2) });
+  like(t, await run(client.restore.workflows(state, { limit: 10 })), { count: 4, workflows });
+  like(t, await run(client.restore.workflows(state, { limit: 2 })), { count: 4, workflows: workflows.slice(0, 2) });
+});
+
+test('a held cluster lists a waiting workflow apart, unless its wait has ended since the backup', async (t) => {
+  const { cluster, clock, client, run, begin, signal } = await startWorkflows(t);
+  const waitingFor = async (what: 'time' | 'signal' | 'children', timeout_ms?: number): Promise<string> => {
+    const order = await begin();
+    if (what === 'children') await order.spawn('parts', 1);
+    await order.wait('paid', what, timeout_ms);
+    return order.id;
+  };
+  const quiet = [await waitingFor('time', 60 * MINUTE_MS), await waitingFor('signal')];
+  const [overdue, signalled, aborted, parent] = [
+    await waitingFor('time', MINUTE_MS),
+    await waitingFor('signal'),
+    await waitingFor('time', 60 * MINUTE_MS),
+    await waitingFor('children'),
+  ];
+  const limits = { ...MASTER_LIMITS, restored_journals_max: 2 };
+  cluster.createQueues = (_store, options) => new NamedQueues({ limits, ...options });
+  hold(cluster.stores);
+  await clock.advance(2 * MINUTE_MS);
+  await signal(signalled, 'paid');
+  await run(client.status.abort('orders', aborted, {}));
+
+  const state = await run(client.restore.state());
+  const { workflows, waiting, waiting_count } = await run(client.restore.workflows(state, { limit: 10 }));
+  t.deepEqual(
+    workflows.map(({ id }) => id),
+    [overdue, signalled, aborted, parent],
+  );
+  t.deepEqual([waiting.map(({ id }) => id), waiting_count], [quiet, 2]);
 });
 
 test('a held cluster lists dead workflows too, and separately the messages that may have begun', async (t) => {

@@ -24,6 +24,7 @@ import {
   readRecipients,
   recipientOptions,
 } from './backup_options.js';
+import { registerRetire } from './backup_retire.js';
 import {
   isContinuous,
   registerList,
@@ -74,6 +75,7 @@ export function register(program: Command): void {
   });
   registerFollow(parent);
   registerList(parent);
+  registerRetire(parent);
   const create_command = addClientCommand(parent, 'create', {
     summary: 'Write a backup of a running cluster to a new file.',
     details: `The backup has everything that was acknowledged before it began. It needs an admin key for all queues.

@@ -30,6 +30,9 @@ interface Outcome {
   readonly relays: readonly Relay[];
   readonly workflow_count: number;
   readonly workflows: RestoredWorkflows['workflows'];
+  /** The workflows that have waited for a time or a signal ever since the backup. */
+  readonly waiting_count: number;
+  readonly waiting: RestoredWorkflows['workflows'];
   /** The messages that have no steps, but may have begun in the lost time. */
   readonly message_count: number;
   readonly messages: RestoredWorkflows['workflows'];
@@ -37,7 +40,14 @@ interface Outcome {
 
 type Lists = Omit<Outcome, 'status' | 'relays'>;
 
-const EMPTY_LISTS: Lists = { workflow_count: 0, workflows: [], message_count: 0, messages: [] };
+const EMPTY_LISTS: Lists = {
+  workflow_count: 0,
+  workflows: [],
+  waiting_count: 0,
+  waiting: [],
+  message_count: 0,
+  messages: [],
+};
 
 /** Waits for the relays, and ends the restore hold. Sets the exit code to 1 if a relay keeps the cluster held. */
 export async function resumeCluster(options: ResumeClusterOptions): Promise<void> {
@@ -86,9 +96,9 @@ async function waitAndResume(
 }
 
 async function readLists(cluster: HeldCluster): Promise<Lists> {
-  const { count: workflow_count, workflows } = await cluster.workflows(false);
+  const { count: workflow_count, workflows, waiting_count, waiting } = await cluster.workflows(false);
   const others = await cluster.workflows(true);
-  return { workflow_count, workflows, message_count: others.count, messages: others.workflows };
+  return { workflow_count, workflows, waiting_count, waiting, message_count: others.count, messages: others.workflows };
 }
 
 function printOutcome({ status, relays, ...lists }: Outcome, { dryRun, wait }: ResumeClusterOptions): void {
@@ -98,10 +108,14 @@ function printOutcome({ status, relays, ...lists }: Outcome, { dryRun, wait }: R
   }
   if (relays.length === 0) print('The cluster knows no relay.');
   for (const relay of relays) printRelay(relay);
-  const { workflow_count, workflows, message_count, messages } = lists;
+  const { workflow_count, workflows, waiting_count, message_count, messages } = lists;
   printList('workflow', 'may have run steps that the restored cluster does not know', workflow_count, workflows);
   printList('message', 'without steps may have begun in the lost time', message_count, messages);
-  if (workflow_count + message_count > 0)
+  if (waiting_count > 0) {
+    print(`\n${formatCount(waiting_count, 'workflow')} waited for a time or a signal ever since the backup.`);
+    print('Only a signal or an action that came through no outbox can have woken one. --json lists them.');
+  }
+  if (workflow_count + waiting_count + message_count > 0)
     print('\nAn abort of the lost time is repeated only if it came from an outbox.');
   if (dryRun && wait === undefined && relays.some(({ state }) => state === 'missing'))
     print('A running relay needs some seconds to report to the restored nodes. To wait for that, add --wait 1m.');

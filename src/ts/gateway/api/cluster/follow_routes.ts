@@ -1,4 +1,4 @@
-/** The routes that `phxqueue backup follow` calls. They show every message, so they need `admin` on all queues. */
+/** The routes of continuous backups. They show every message, so they need `admin` on all queues. */
 import { LogSource } from '../../../backup/log_source.js';
 import type { Mark, MarkRequest } from '../../../backup/mark.js';
 import { encodeValues } from '../../../protocol/backup.js';
@@ -94,8 +94,19 @@ const UNPIN_ROUTE = route({
   handle: (call) => logSourceOf(call).unpin(call.params.pin),
 });
 
+const RETIRE_ROUTE = route({
+  method: 'POST',
+  url: '/v1/backup/retire',
+  name: 'retireBackup',
+  summary: 'Stop warning of a stopped continuous backup, until a follower reports again',
+  access: ACCESS,
+  body: Type.Object({}),
+  replies: { 204: null },
+  handle: async ({ client, exchange }) => client.restore.retireBackup(await exchange.beginChange()),
+});
+
 /** The routes of continuous backups. */
-export const FOLLOW_ROUTES: readonly Route[] = [MARK_ROUTE, VALUES_ROUTE, UNPIN_ROUTE];
+export const FOLLOW_ROUTES: readonly Route[] = [MARK_ROUTE, VALUES_ROUTE, UNPIN_ROUTE, RETIRE_ROUTE];
 
 function markFor(call: Call, request: MarkRequest): Promise<Mark> {
   const { backup_rpc: rpc, client, clock, exchange } = call;

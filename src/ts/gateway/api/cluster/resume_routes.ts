@@ -12,11 +12,17 @@ const WORKFLOWS_DEFAULT = 100;
 /** The most relays that a refusal names. */
 const NAMED_RELAYS_MAX = 10;
 
+const Listed = Type.Array(Type.Object({ queue: Type.String(), group: Type.String(), id: Type.String() }), {
+  description: 'The first `limit` of them.',
+});
 const RestoredWorkflows = Type.Object({
   count: Count,
-  workflows: Type.Array(Type.Object({ queue: Type.String(), group: Type.String(), id: Type.String() }), {
-    description: 'The first `limit` of them.',
+  workflows: Listed,
+  waiting_count: Type.Integer({
+    minimum: 0,
+    description: 'The further workflows that have waited for a time or a signal ever since the backup.',
   }),
+  waiting: Listed,
 });
 
 /** The reply of `GET /v1/backup/workflows`. */

@@ -4,10 +4,10 @@ import { allEnded } from '../../../common/promises/all_ended.js';
 import type {
   Init,
   JournalPlace,
+  ListRestoredWorkflowsResponse,
   QueueTarget,
   RelayEntry,
   RelayReport,
-  RestoredWorkflow,
   RestoreState,
 } from '../../../protocol/messages.js';
 import { QueueError } from '../../../protocol/queues/errors.js';
@@ -67,24 +67,35 @@ export class RestoreClient {
   }
 
   /**
-   * Counts the workflows of the held stores that may have run in the lost time, and lists the first `limit`. With
-   * `without_steps`, it does so for the messages that may have begun then.
+   * Counts the workflows of the held stores that may have run in the lost time, and those that have only waited,
+   * and lists the first `limit` of each. With `without_steps`, it does so for the messages that may have begun then.
    */
   async workflows(
     { stores_with_restore_hold }: ClusterRestore,
     { limit, without_steps }: { readonly limit: number; readonly without_steps?: boolean | undefined },
     options: CallOptions = {},
-  ): Promise<{ count: number; workflows: RestoredWorkflow[] }> {
-    const found = { count: 0, workflows: [] as RestoredWorkflow[] };
+  ): Promise<Omit<ListRestoredWorkflowsResponse, 'next'>> {
+    const found: Omit<ListRestoredWorkflowsResponse, 'next'> = {
+      count: 0,
+      workflows: [],
+      waiting_count: 0,
+      waiting: [],
+    };
     for (const { store_id, paxos_groups } of stores_with_restore_hold) {
       for (let paxos_group = 0; paxos_group < paxos_groups; paxos_group += 1) {
         const target = paxosGroupTarget(store_id, paxos_group);
         let from: JournalPlace | undefined;
         do {
-          const request = { from, without_steps, limit: limit - found.workflows.length };
+          const request = {
+            from,
+            without_steps,
+            limit: limit - Math.min(found.workflows.length, found.waiting.length),
+          };
           const page = await this.#connection.callAddress('ListRestoredWorkflows', target, request, options);
           found.count += page.count;
-          found.workflows.push(...page.workflows);
+          found.workflows = [...found.workflows, ...page.workflows].slice(0, limit);
+          found.waiting_count += page.waiting_count;
+          found.waiting = [...found.waiting, ...page.waiting].slice(0, limit);
           from = page.next;
         } while (from !== undefined);
       }
@@ -105,6 +116,12 @@ export class RestoreClient {
   /** Forgets a relay until its next report. */
   async forgetRelay(id: string, options: CallOptions = {}): Promise<void> {
     await this.#connection.callCatalog('ForgetRelay', { id }, options);
+  }
+
+  /** Makes every store forget the continuous backup, until a follower reports again. */
+  async retireBackup(options: CallOptions = {}): Promise<void> {
+    for (const { store_id } of this.#connection.topology().stores)
+      await this.#connection.callAddress('RetireBackup', paxosGroupTarget(store_id, 0), {}, options);
   }
 }
 

@@ -52,6 +52,7 @@ type AdminMethod = Exclude<
   | MoveMethod
   | PushMethod
   | RelayMethod
+  | 'RetireBackup'
   | RestoreHoldMethod
   | StatusMethod
   | ScheduleMethod

@@ -25,7 +25,8 @@ export class RestoreHoldService {
     ListRestoredWorkflows: (target, request) => {
       if (!this.#read(target).is_held) return {};
       const partitions = this.#context.state(this.#context.paxosGroupOf(target)).values();
-      return listRestoredWorkflows(partitions, request, this.#context.limits.restored_journals_max);
+      const { limits, options } = this.#context;
+      return listRestoredWorkflows(partitions, request, limits.restored_journals_max, options.environment.wall_ms());
     },
   };
   readonly #context: QueueContext;

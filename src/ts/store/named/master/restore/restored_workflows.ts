@@ -7,11 +7,22 @@ import type {
   RestoredWorkflow,
 } from '../../../../protocol/messages.js';
 import { formatMessageId } from '../../../../protocol/queues/ids.js';
+import { StepKind } from '../../../../protocol/queues/workflows.js';
+import { DeliveryState } from '../../replicated/leases/delivery.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { isUnfinished } from '../../replicated/leases/unfinished.js';
 
 const START: JournalPlace = { queue_uid: 0, queue_id: 0, group_id: 0, id: 0 };
+
+/** The entries that only a time or a signal can end. An open step waits for the time of its retry. */
+const TIMED_OR_SIGNALLED: readonly number[] = [StepKind.sleep, StepKind.signal, StepKind.any_signal, StepKind.run];
+
+/** The number of some workflows, and the first of them. */
+interface Listing {
+  count: number;
+  readonly first: Init<RestoredWorkflow>[];
+}
 
 /** A message that a page examines. */
 interface Candidate {
@@ -24,24 +35,48 @@ export function listRestoredWorkflows(
   partitions: Iterable<Partition>,
   { from = START, limit, without_steps }: Pick<ListRestoredWorkflowsRequest, 'from' | 'limit' | 'without_steps'>,
   examined_max: number,
+  wall_ms: number,
 ): Init<ListRestoredWorkflowsResponse> {
-  const workflows: Init<RestoredWorkflow>[] = [];
+  const [active, waiting]: [Listing, Listing] = [
+    { count: 0, first: [] },
+    { count: 0, first: [] },
+  ];
+  const reply = (next?: JournalPlace): Init<ListRestoredWorkflowsResponse> => ({
+    workflows: active.first,
+    count: active.count,
+    waiting: waiting.first,
+    waiting_count: waiting.count,
+    next,
+  });
   const candidatesOf = without_steps ? messagesWithoutJournal : messagesWithJournal;
-  let count = 0;
   let examined = 0;
   for (const { partition, group, place } of groupsFrom(partitions, from)) {
     for (const { id, may_have_run } of candidatesOf(partition, group, place.id)) {
-      if (examined === examined_max) return { workflows, count, next: { ...place, id } };
+      if (examined === examined_max) return reply({ ...place, id });
       examined += 1;
       // The lost cluster may have redriven or aborted a dead letter.
       if (!may_have_run || !(isUnfinished(partition, group, id) || group.dead.firstWithId(id))) continue;
-      count += 1;
-      if (workflows.length >= limit) continue;
+      const listing = hasOnlyWaited(group, id, wall_ms) ? waiting : active;
+      listing.count += 1;
+      if (listing.first.length >= limit) continue;
       const { queue, index } = partition;
-      workflows.push({ queue: queue.name, group: group.entry.name, id: formatMessageId(queue, { index, id }) });
+      listing.first.push({ queue: queue.name, group: group.entry.name, id: formatMessageId(queue, { index, id }) });
     }
   }
-  return { workflows, count };
+  return reply();
+}
+
+/**
+ * Whether a workflow was waiting at the backup, and nothing that the cluster knows has ended the wait since. The outbox
+ * repeats its signals and aborts during the hold, and those wake a workflow. A wait for children does not count, because
+ * the lost cluster may have finished them.
+ */
+function hasOnlyWaited(group: LeaseGroup, id: number, wall_ms: number): boolean {
+  const delivery = group.unsettled.get(id);
+  if (delivery?.state !== DeliveryState.BACKOFF || !delivery.is_on_wall_clock || delivery.due_ms <= wall_ms)
+    return false;
+  const waits = group.workflows?.journals.waitsOf(group, id) ?? [];
+  return waits.length > 0 && waits.every(({ kind }) => TIMED_OR_SIGNALLED.includes(kind));
 }
 
 function* messagesWithJournal(partition: Partition, group: LeaseGroup, first_id: number): Generator<Candidate> {

@@ -1,7 +1,12 @@
-/** Remembers when a backup follower last stored a mark, for the status and the metrics. A restart forgets it. */
-import { Gauge, type Registry } from 'prom-client';
-import { CLOCK_AGREEMENT_MS } from '../common/time/clock_limits.js';
-import type { Environment } from '../common/time/environment.js';
+/** Remembers when a backup follower last stored a mark. */
+import { CLOCK_AGREEMENT_MS } from '../../../../common/time/clock_limits.js';
+import type { Environment } from '../../../../common/time/environment.js';
+
+/** When a mark was taken, and how long ago that is. */
+export interface MarkTime {
+  readonly at_ms: number;
+  readonly age_ms: number;
+}
 
 /** The newest mark that any backup follower has reported to one replica as stored. */
 export class ReportedMark {
@@ -25,22 +30,8 @@ export class ReportedMark {
   }
 
   /** Returns the mark's time and age, or null if no follower has reported one. */
-  read(): { at_ms: number; age_ms: number } | null {
+  read(): MarkTime | null {
     if (this.#newest === null) return null;
     return { at_ms: this.#newest.wall_ms, age_ms: Math.round(this.#clocks.monotonic_ms() - this.#newest.monotonic_ms) };
   }
-}
-
-/** Registers the age of the mark as a metric. Without a mark it is absent, because 0 would claim a current backup. */
-export function observeReportedMark(registry: Registry, reported: ReportedMark): void {
-  new Gauge({
-    name: 'phxqueue_backup_reported_mark_age_seconds',
-    help: 'Age of the newest mark that a backup follower has reported as stored; absent if none has since this process started',
-    registers: [registry],
-    collect() {
-      const mark = reported.read();
-      if (mark === null) this.remove();
-      else this.set(mark.age_ms / 1_000);
-    },
-  });
 }
