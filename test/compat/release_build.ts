@@ -17,8 +17,8 @@ const RELEASES = {
 } as const;
 const OUTPUT_BYTES_MAX = 64 * 1024 * 1024;
 
-async function run(cwd: string, command: string, ...args: string[]): Promise<void> {
-  await promisify(execFile)(command, args, { cwd, maxBuffer: OUTPUT_BYTES_MAX });
+async function run(cwd: string, command: string, ...args: string[]): Promise<string> {
+  return (await promisify(execFile)(command, args, { cwd, maxBuffer: OUTPUT_BYTES_MAX })).stdout;
 }
 
 /** The version of an earlier release. */
@@ -34,7 +34,11 @@ async function requireCommit(version: Version, advice: string): Promise<void> {
 /** Writes the source files of a release into an existing folder. */
 export async function extractRelease(version: Version, folder: string): Promise<void> {
   await requireCommit(version, 'run "git fetch --unshallow"');
-  await run(CURRENT, 'git', 'archive', '--output', join(folder, 'source.tar'), RELEASES[version].commit);
+  await extractCommit(RELEASES[version].commit, folder);
+}
+
+async function extractCommit(commit: string, folder: string): Promise<void> {
+  await run(CURRENT, 'git', 'archive', '--output', join(folder, 'source.tar'), commit);
   await run(folder, 'tar', '-xf', 'source.tar');
 }
 
@@ -51,15 +55,21 @@ export async function releaseBuild(version: Version): Promise<string> {
     if (existsSync(join(given, 'dist', 'src', 'ts', 'index.js'))) return resolve(given);
     throw new Error(`${variable}=${given} is not a built checkout; run "npm ci && npm run build" there`);
   }
+  await requireCommit(version, `run "git fetch --unshallow", or set ${variable} to a built checkout of that commit`);
+  return commitBuild(commit);
+}
+
+/** The folder of a built commit. The first call builds it under target/releases, and later calls reuse it. */
+export async function commitBuild(name: string): Promise<string> {
+  const commit = (await run(CURRENT, 'git', 'rev-parse', '--verify', `${name}^{commit}`)).slice(0, 8);
   // Inside node_modules, the compiler could not write the release's type declarations.
   const folder = join(CURRENT, 'target', 'releases', commit);
   if (existsSync(folder)) return folder;
-  await requireCommit(version, `run "git fetch --unshallow", or set ${variable} to a built checkout of that commit`);
   await mkdir(dirname(folder), { recursive: true });
   // Several test files may build the same release at once. The first one that finishes provides it.
   const own = await mkdtemp(`${folder}-`);
   try {
-    await extractRelease(version, own);
+    await extractCommit(commit, own);
     // The release's build script installs its own locked dependencies.
     await run(own, process.execPath, join('scripts', 'build.mjs'));
     await rename(own, folder);

@@ -16,6 +16,13 @@ export function logsFile(version: string, kind: 'command' | 'batch'): string {
   return join(fixtureFolder(version), `${kind}_logs.json.gz`);
 }
 
+/** The files of all recorded logs. Release 0.4.0 has none with batches. */
+export const STORED_LOGS = ['0.4.0', '0.5.0', '0.6.0', '0.7.0', '0.8.0']
+  .flatMap((version) =>
+    (['command', 'batch'] as const).map((kind) => ({ version, kind, path: logsFile(version, kind) })),
+  )
+  .filter(({ version, kind }) => version !== '0.4.0' || kind === 'command');
+
 /** The state of a Paxos group after an instance. The bytes are in hexadecimal. */
 export interface LogStart {
   readonly instance: number;

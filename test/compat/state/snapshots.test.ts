@@ -15,6 +15,7 @@ import {
   operationsIn,
   prepareMachine,
   type RecordedLog,
+  STORED_LOGS,
 } from './recorded_logs.js';
 
 /** Only the soak finds the exact instance of a difference. */
@@ -50,18 +51,8 @@ function firstDifference(
   return [];
 }
 
-for (const [version, kind] of [
-  ['0.4.0', 'command'],
-  ['0.5.0', 'command'],
-  ['0.5.0', 'batch'],
-  ['0.6.0', 'command'],
-  ['0.6.0', 'batch'],
-  ['0.7.0', 'command'],
-  ['0.7.0', 'batch'],
-  ['0.8.0', 'command'],
-  ['0.8.0', 'batch'],
-] as const) {
-  const logs = readLogs(logsFile(version, kind));
+for (const { version, kind, path } of STORED_LOGS) {
+  const logs = readLogs(path);
 
   test(`the ${kind} logs of release ${version} give the snapshots that they gave in that release`, (t) => {
     t.deepEqual(
