@@ -22,7 +22,7 @@ async function start(t: ExecutionContext, replicas: number) {
   t.teardown(() => gateway.close());
   const call = async (path: string, body?: object) => {
     const post = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) };
-    return JSON.parse(await (await fetch(gateway.url + path, body === undefined ? {} : post)).text());
+    return JSON.parse((await (await fetch(gateway.url + path, body === undefined ? {} : post)).text()) || 'null');
   };
   /** Polls a route until its reply meets a condition. */
   const poll = async <Reply>(path: string, holds: (reply: Reply) => boolean): Promise<Reply> => {

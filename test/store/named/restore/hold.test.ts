@@ -263,13 +263,14 @@ test('a held cluster lists a waiting workflow apart, unless its wait has ended s
   hold(cluster.stores);
   await clock.advance(2 * MINUTE_MS);
   await signal(signalled, 'paid');
+  // This ends the workflow, which then belongs in no list.
   await run(client.status.abort('orders', aborted, {}));
 
   const state = await run(client.restore.state());
   const { workflows, waiting, waiting_count } = await run(client.restore.workflows(state, { limit: 10 }));
   t.deepEqual(
     workflows.map(({ id }) => id),
-    [overdue, signalled, aborted, parent],
+    [overdue, signalled, parent],
   );
   t.deepEqual([waiting.map(({ id }) => id), waiting_count], [quiet, 2]);
 });
