@@ -76,7 +76,8 @@ test.serial('reports a healthy cluster, a stopped node, and the loss of the majo
       .on('error', () => undefined),
   );
   await once(frozen.listen(cluster.addresses[1]?.port, '127.0.0.1').unref(), 'listening');
-  const reason = `There is no majority: 2 of 3 nodes cannot be reached (${second}, ${third}).`;
+  const remedy = 'Start one of these nodes. If they are lost for good, use "phxqueue recover".';
+  const reason = `There is no majority: 2 of 3 nodes cannot be reached (${second}, ${third}). ${remedy}`;
   await assertEventually(t, async () => (await call('/v1/cluster')).health, { status: 'unavailable', reason });
   const readiness = () => fetch(`${url}/readyz`).then(async (reply) => [reply.status, await reply.text()]);
   await assertEventually(t, readiness, [503, `${reason}\n`]);
@@ -161,6 +162,24 @@ test.serial('counts, sorts, searches and pages the queues, including pubs', asyn
   like(t, await call('/v1/stats?sort=size'), { status: 400, field: 'sort' });
   like(t, await call('/v1/queues/refunds/stats'), { queue: { name: 'refunds', delayed: 1 } });
   like(t, await call('/v1/queues/absent/stats'), { status: 404, code: 'queue_not_found' });
+});
+
+test.serial('counts the messages of a queue without groups, and lists the queues by what stops them', async (t) => {
+  const { client, call, poll } = await start(t, 1);
+  for (const name of ['early', 'empty']) await client.catalog.createQueue(name, { groups: [], partitions: 2 });
+  await client.catalog.createQueue('resting');
+  await client.catalog.setPaused('resting', 'default', true);
+  await sendAll(client, 'early', message('a'), message('b'), message('c'), message('d', { delay_ms: HOUR_MS }));
+  await sendAll(client, 'resting', message('a'));
+  await client.catalog.createQueue('limited');
+  await sendAll(client, 'limited', message('a'));
+  const [{ receipt }] = (await call('/v1/queues/limited/receive', { wait_ms: 20_000 })).messages;
+  await call('/v1/queues/limited/release', { receipts: [receipt], delay_ms: HOUR_MS, hold: 'group' });
+  const { totals } = await poll<StatsJson>('/v1/stats', (stats) => stats.totals.held_queues === 1);
+  like(t, totals, { groupless_queues: 1, paused_queues: 1, stuck_queues: 0 });
+  like(t, await call('/v1/stats?groupless=true'), { matches: 1, queues: [{ name: 'early', ready: 3, delayed: 1 }] });
+  like(t, await call('/v1/stats?paused=true'), { matches: 1, queues: [{ name: 'resting' }] });
+  like(t, await call('/v1/stats?held=true'), { matches: 1, queues: [{ name: 'limited' }] });
 });
 
 test.serial('a sample has the traffic and the backlog of each queue, and costs one call per replica', async (t) => {

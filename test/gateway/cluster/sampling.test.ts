@@ -112,14 +112,21 @@ test('the most serious problem of a member decides the health verdict', (t) => {
   t.is(verdict([1], { ...down, role: 'none' }), 'healthy: All 2 nodes are ready.');
   t.is(verdict([1], { lag: LAG_MAX + 1 }, down), 'degraded: Node b cannot be reached.');
   t.is(verdict([1], { lag: LAG_MAX + 1 }), 'degraded: Node a is 1001 log entries behind.');
-  t.is(verdict([1], { disk: { ...disk, free_bytes: 2 ** 30 } }), 'degraded: Node a has a nearly full disk.');
-  t.is(verdict([1], full), 'degraded: Node a has a full disk.');
+  t.is(
+    verdict([1], { disk: { ...disk, free_bytes: 2 ** 30 } }),
+    'degraded: Node a has a nearly full disk: free some space, or enlarge it.',
+  );
+  t.is(verdict([1], full), 'degraded: Node a has a full disk: free some space, or enlarge it.');
   const gone = { role: 'none' } as const;
   t.is(verdict([1], { lag: LAG_MAX + 1 }, gone, gone), 'degraded: The node is 1001 log entries behind.');
   t.regex(verdict([1], full, full), /^unavailable: Too many disks are full/);
   t.is(verdict([1, null], down), 'unavailable: No master has been elected for 1 of 2 Paxos groups.');
-  t.is(verdict([null], down, down), 'unavailable: There is no majority: 2 of 3 nodes cannot be reached (a, b).');
-  t.is(verdict([null], down, gone), 'unavailable: There is no majority: 1 of 2 nodes cannot be reached (a).');
+  const remedy = 'Start one of these nodes. If they are lost for good, use "phxqueue recover".';
+  t.is(
+    verdict([null], down, down),
+    `unavailable: There is no majority: 2 of 3 nodes cannot be reached (a, b). ${remedy}`,
+  );
+  t.is(verdict([null], down, gone), `unavailable: There is no majority: 1 of 2 nodes cannot be reached (a). ${remedy}`);
   t.is(verdict([]), 'unavailable: The nodes are still reading their logs.');
   const crowded = { memory: { full_queues: ['jobs'] } } as Partial<NodeJson>;
   t.regex(verdict([1], crowded), /^degraded: Queue "jobs" has used up its share of the memory/);

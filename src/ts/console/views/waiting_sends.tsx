@@ -1,5 +1,6 @@
 /** Shows and drops the messages that acks and schedules have sent, and that have not reached their queues. */
 import type { JSX } from 'preact';
+import { STUCK_SEND_MS } from '../../common/queue_api/waiting_sends.js';
 import { queuePath, request, withQuery } from '../api.js';
 import type { Message, Queue } from '../api_types.js';
 import { DialogButton, FormDialog } from '../components/dialog.js';
@@ -13,14 +14,12 @@ import { linkTo, linkWith, place } from '../router.js';
 import { may } from '../session.js';
 
 const PAGE_SIZE = 25;
-/** A send normally waits for a few milliseconds, and during an election for a few seconds. */
-const STUCK_MS = 5_000;
 
 type WaitingSend = Message & { readonly target: string; readonly reason?: string };
 
 /** Whether a send has waited so long in a queue that an operator should look. */
 export function hasStuckSends(queue: Queue | undefined): boolean {
-  return (queue?.oldest_waiting_send_age_ms ?? 0) >= STUCK_MS;
+  return (queue?.oldest_waiting_send_age_ms ?? 0) >= STUCK_SEND_MS;
 }
 
 /** Warns of sends that are stuck. */

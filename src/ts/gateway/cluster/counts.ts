@@ -24,6 +24,8 @@ export interface QueueCounts extends StateCounts {
   held_tenants: number;
   readonly groups_with_held_tenants: { name: string; held_tenants: number }[];
   readonly unattended_groups: string[];
+  needs_group: boolean;
+  oldest_waiting_send_age_ms: number;
 }
 
 /** A group, summed over its partitions. `progress` grows whenever a worker takes or acknowledges a message. */
@@ -118,7 +120,24 @@ export class Counts {
         if (now_ms - since_ms >= UNATTENDED_MS) counts.unattended_groups.push(name);
       }
     }
+    this.#addOwnCounts(total, queues);
     return { total, queues };
+  }
+
+  /** Adds what belongs to no group: the messages of a queue without groups, and the waiting sends. */
+  #addOwnCounts(total: StateCounts, queues: Map<string, QueueCounts>): void {
+    for (const { partitions } of this.#reports.values()) {
+      for (const { queue, groupless, oldest_waiting_send_ms: oldest_ms, wall_ms } of partitions) {
+        const needs_group = groupless !== undefined && groupless.ready + groupless.delayed > 0;
+        if (!needs_group && oldest_ms === 0) continue;
+        const counts = { ...(queues.get(queue) ?? EMPTY) };
+        queues.set(queue, counts);
+        if (needs_group) for (const sum of [counts, total]) addCounts(sum, groupless);
+        counts.needs_group ||= needs_group;
+        const age_ms = oldest_ms === 0 ? 0 : wall_ms - oldest_ms;
+        counts.oldest_waiting_send_age_ms = Math.max(counts.oldest_waiting_send_age_ms, age_ms);
+      }
+    }
   }
 
   async #addTraffic(replaced: Iterable<PartitionTotals>, changed: readonly PartitionTotals[]): Promise<void> {
@@ -210,6 +229,8 @@ export function emptyQueue(): QueueCounts {
     held_tenants: 0,
     groups_with_held_tenants: [],
     unattended_groups: [],
+    needs_group: false,
+    oldest_waiting_send_age_ms: 0,
     ...noCounts(),
   };
 }

@@ -8,6 +8,7 @@ import type { ClusterJson, NodeJson, StoreJson } from './schemas.js';
 export const LAG_MAX = 1_000;
 /** The most queues or groups of one kind that get a sentence of their own. */
 const NAMED_MAX = 3;
+const RECOVERY_ADVICE = 'If they are lost for good, use "phxqueue recover".';
 
 type Health = ClusterJson['health'];
 type Masters = Omit<StoreJson, 'time_ahead_ms' | 'held'>;
@@ -55,7 +56,8 @@ export function withQueues(health: Health, found: CheckQueuesResponse): Health {
 /** Describes the push receivers that are down. They belong to other people, so they are no part of the verdict. */
 export function webhookWarnings({ down_receivers, down_receiver_count }: CheckQueuesResponse): string[] {
   const sentences = down_receivers.map(
-    ({ queue, group }) => `The push receiver of group "${group}" of queue "${queue}" is down.`,
+    ({ queue, group }) =>
+      `The push receiver of group "${group}" of queue "${queue}" is down. Repair it, or change the group's push URL.`,
   );
   return summarize(sentences, down_receiver_count, 'push receivers are down');
 }
@@ -125,7 +127,9 @@ function outageOf({ store_id, masters }: Masters, nodes: readonly NodeJson[]): s
   if (reachable.length === 0) return 'No node answers.';
   if (!isMajority(reachable)) {
     const missing = voters.filter((node) => !reachable.includes(node)).map(({ address }) => address);
-    return `There is no majority: ${missing.length} of ${voters.length} nodes cannot be reached (${missing.join(', ')}).`;
+    const problem = `${missing.length} of ${voters.length} nodes cannot be reached (${missing.join(', ')})`;
+    const needed = Math.floor(voters.length / 2) + 1 - reachable.length;
+    return `There is no majority: ${problem}. Start ${needed === 1 ? 'one' : needed} of these nodes. ${RECOVERY_ADVICE}`;
   }
   if (masters.length === 0) return 'The nodes are still reading their logs.';
   return `No master has been elected for ${masterless} of ${masters.length} Paxos groups.`;
@@ -134,8 +138,11 @@ function outageOf({ store_id, masters }: Masters, nodes: readonly NodeJson[]): s
 /** In descending order of seriousness. */
 const NODE_PROBLEMS: readonly ((node: NodeJson) => string | null)[] = [
   ({ state }) => (state === 'unreachable' ? 'cannot be reached' : null),
-  ({ disk }) => (disk?.full === true ? 'has a full disk' : null),
+  ({ disk }) => (disk?.full === true ? 'has a full disk: free some space, or enlarge it' : null),
   ({ state, reason }) => (state === 'not_ready' ? `is not ready: ${reason}` : null),
   ({ lag }) => (lag !== null && lag > LAG_MAX ? `is ${lag} log entries behind` : null),
-  ({ disk }) => (isNearlyFull(disk?.free_bytes ?? 0, disk?.total_bytes ?? 0) ? 'has a nearly full disk' : null),
+  ({ disk }) =>
+    isNearlyFull(disk?.free_bytes ?? 0, disk?.total_bytes ?? 0)
+      ? 'has a nearly full disk: free some space, or enlarge it'
+      : null,
 ];

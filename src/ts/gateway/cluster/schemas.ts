@@ -166,6 +166,8 @@ export const QUEUE_SUMMARY = Type.Object({
     description: 'The groups that have tenants on hold, with their number.',
   }),
   unattended_groups: Type.Array(Type.String(), { description: 'The groups that have a backlog and no active worker.' }),
+  needs_group: flag('Whether the queue has messages and no group. They count as `ready` or `delayed`.'),
+  oldest_waiting_send_age_ms: count('The age of the oldest waiting send, or 0.'),
 });
 
 /** The reply of `GET /v1/stats`. */
@@ -174,10 +176,14 @@ export const STATS = Type.Object({
   totals: Type.Object({
     queues: Type.Integer(),
     unattended_queues: count('The queues that have a group with a backlog and no active worker.'),
+    paused_queues: count('The queues that have a paused group.'),
+    held_queues: count('The queues that have a group or a tenant on hold.'),
+    groupless_queues: count('The queues that have messages and no group.'),
+    stuck_queues: count('The queues that have a send that has waited for 5 seconds.'),
     ...COUNTS,
   }),
   history: HISTORY,
-  matches: count('The number of queues that match `search` and `unattended`.'),
+  matches: count('The number of queues that match the filters.'),
   queues: Type.Array(QUEUE_SUMMARY),
 });
 

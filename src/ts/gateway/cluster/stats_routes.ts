@@ -1,4 +1,5 @@
 /** The routes that serve the sampler's counts and history. */
+import { STUCK_SEND_MS } from '../../common/queue_api/waiting_sends.js';
 import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
 import { QueueParams } from '../api/fields.js';
 import { type Route, route } from '../api/route.js';
@@ -11,6 +12,18 @@ import { QUEUE_STATS, type QueueSummaryJson, STATS } from './schemas.js';
 const PAGE_SIZE = 100;
 const SEARCH_LENGTH_MAX = 80;
 
+/** What can stop the work of a queue. Each is a filter of the list, and has a count in the totals. */
+const CONDITIONS = {
+  unattended: ({ unattended_groups }) => unattended_groups.length > 0,
+  paused: ({ paused_groups }) => paused_groups.length > 0,
+  held: ({ held_groups, held_tenants }) => held_groups.length + held_tenants > 0,
+  groupless: ({ needs_group }) => needs_group,
+  stuck: ({ oldest_waiting_send_age_ms }) => oldest_waiting_send_age_ms >= STUCK_SEND_MS,
+} satisfies Record<string, (queue: QueueSummaryJson) => boolean>;
+
+const filter = (which: string) =>
+  Type.Optional(Type.Boolean({ description: `Lists only the queues that have ${which}.` }));
+
 const STATS_QUERY = Type.Object({
   search: Type.Optional(
     Type.String({
@@ -18,9 +31,11 @@ const STATS_QUERY = Type.Object({
       description: 'Lists the queues whose name contains this, in any case.',
     }),
   ),
-  unattended: Type.Optional(
-    Type.Boolean({ description: 'Lists only the queues that have a group with a backlog and no active worker.' }),
-  ),
+  unattended: filter('a group with a backlog and no active worker'),
+  paused: filter('a paused group'),
+  held: filter('a group or a tenant on hold'),
+  groupless: filter('messages and no group'),
+  stuck: filter('a send that has waited for 5 seconds'),
   sort: Type.Optional(
     Type.Enum([
       'name',
@@ -56,8 +71,8 @@ export function statsRoutes(sampler: Sampler): Route[] {
         const { complete, total, queues } = await sampler.snapshot();
         const sees_all = caller.may('monitor');
         const visible = sees_all ? queues : queues.filter(({ name }) => caller.may('monitor', name));
-        const unattended = visible.filter(({ unattended_groups }) => unattended_groups.length > 0);
-        const listed = query.unattended === true ? unattended : visible;
+        const wanted = Object.entries(CONDITIONS).filter(([name]) => Reflect.get(query, name) === true);
+        const listed = visible.filter((queue) => wanted.every(([, holds]) => holds(queue)));
         const matches = listed.filter(({ name }) => name.toLowerCase().includes(search.toLowerCase()));
         const sign = order === 'asc' ? 1 : -1;
         matches.sort((a, b) => sign * compare(a[sort], b[sort]) || compare(a.name, b.name));
@@ -65,7 +80,11 @@ export function statsRoutes(sampler: Sampler): Route[] {
           complete,
           totals: {
             queues: visible.length,
-            unattended_queues: unattended.length,
+            unattended_queues: visible.filter(CONDITIONS.unattended).length,
+            paused_queues: visible.filter(CONDITIONS.paused).length,
+            held_queues: visible.filter(CONDITIONS.held).length,
+            groupless_queues: visible.filter(CONDITIONS.groupless).length,
+            stuck_queues: visible.filter(CONDITIONS.stuck).length,
             ...(sees_all ? total : sumOf(visible)),
           },
           history: sampler.history.read(sees_all ? undefined : visible.map(({ name }) => name)),

@@ -59,7 +59,7 @@ function unchangedIn({ paxos_group, unchanged }: PaxosGroupTotals, known?: Repli
 }
 
 function advanceAges(partition: PartitionTotals, wall_ms: number): void {
-  for (const { stats } of partition.groups) {
+  for (const stats of [partition.groupless, ...partition.groups.map((group) => group.stats)]) {
     if (stats?.ready) stats.oldest_ready_age_ms = Math.max(0, stats.oldest_ready_age_ms + wall_ms - partition.wall_ms);
   }
   partition.wall_ms = wall_ms;

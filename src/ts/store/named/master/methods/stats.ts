@@ -86,6 +86,16 @@ export function groupStats(partition: Partition, group: LaneGroup, wall_ms: numb
   };
 }
 
+/** The counts of the messages that wait for the first group of a partition. */
+export function grouplessStats({ messages, delayed, history_end }: Partition, wall_ms: number): Init<GroupStats> {
+  const oldest_ms = messages.firstFrom(history_end)?.time_ms ?? wall_ms;
+  return {
+    ready: messages.sumFrom(history_end).count,
+    delayed: delayed.table.sum.count,
+    oldest_ready_age_ms: Math.max(0, wall_ms - oldest_ms),
+  };
+}
+
 /** The holds of one lease group in a partition. */
 export function holdStats(group: LaneGroup, now: Times): HoldStats {
   return { held_until_ms: heldUntilMs(group, WHOLE_GROUP, now), held_tenants: group.scheduler.holds.tenant_count };

@@ -7,7 +7,7 @@ import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
 import type { Times } from '../../replicated/leases/command.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import type { Availability } from '../subscriptions/availability.js';
-import { cursorStats, groupStats, holdStats } from './stats.js';
+import { cursorStats, grouplessStats, groupStats, holdStats } from './stats.js';
 
 /** Answers GetTotals. Every gateway asks every few seconds, so it only names the idle partitions that the caller knows. */
 export class Totals {
@@ -119,6 +119,8 @@ function leaseTotals(
     pub_id,
     sent: pub_id === 0 ? partition.sent : 0,
     groups,
+    groupless: pub_id === 0 && partition.groups.size === 0 ? grouplessStats(partition, wall_ms) : undefined,
+    oldest_waiting_send_ms: partition.waiting_sends.count === 0 ? 0 : partition.waiting_sends.oldest_ms,
   };
 }
 
