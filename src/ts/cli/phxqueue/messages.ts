@@ -13,7 +13,13 @@ import {
   describeStepError,
   versionAdvice,
 } from '../../common/text/step_text.js';
-import { describePendingUndos, stepTitle, stepUndoneBy, undoNoteOf } from '../../common/text/undo_text.js';
+import {
+  describePendingUndos,
+  skippedUndos,
+  stepTitle,
+  stepUndoneBy,
+  undoNoteOf,
+} from '../../common/text/undo_text.js';
 import type { StatusJson } from '../../sdk/formats/wire.js';
 import { type Api, queuePath } from './api.js';
 import type { ClientOptions } from './command.js';
@@ -303,7 +309,7 @@ function undoFields(status: Progress): [string, string | undefined][] {
   return [
     ['version', version ? [version, versionAdvice(status)].join('\n').trimEnd() : undefined],
     ['undone', undone ? printable(undone_steps?.join(', ') || formatCount(undone, 'step')) : undefined],
-    [undoing ? 'undoing' : 'abort undoes', pending && printable(pending)],
+    [skippedUndos(status) ? 'not undone' : undoing ? 'undoing' : 'abort undoes', pending && printable(pending)],
   ];
 }
 

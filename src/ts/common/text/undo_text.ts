@@ -5,6 +5,7 @@ export const UNDO_PREFIX = 'phxqueue:undo:';
 
 /** The fields of a status that concern undos, as the HTTP API returns them. */
 export interface UndoStatus {
+  readonly outcome?: string | undefined;
   readonly undos_pending?: number | undefined;
   readonly pending_undos?: readonly string[] | undefined;
   readonly undone_steps?: readonly string[] | undefined;
@@ -21,10 +22,16 @@ export function stepTitle(name: string): string {
   return step === undefined ? name : `undo of ${step}`;
 }
 
-/** Says whether a recorded step has been undone, or can be. */
-export function undoNoteOf(name: string, status: UndoStatus): 'undone' | 'undo pending' | undefined {
+/** Whether a forced abort has ended a workflow before its undos. */
+export function skippedUndos({ outcome, undos_pending }: UndoStatus): boolean {
+  return outcome === 'aborted' && Boolean(undos_pending);
+}
+
+/** Says whether a recorded step has been undone, can be, or never will be. */
+export function undoNoteOf(name: string, status: UndoStatus): 'undone' | 'undo pending' | 'undo skipped' | undefined {
   if (status.undone_steps?.includes(name)) return 'undone';
-  return status.pending_undos?.includes(name) ? 'undo pending' : undefined;
+  if (!status.pending_undos?.includes(name)) return undefined;
+  return skippedUndos(status) ? 'undo skipped' : 'undo pending';
 }
 
 /** Lists the steps that an abort would undo. A listing has only their number. Returns undefined if there are none. */

@@ -4,7 +4,13 @@ import { type ComponentChildren, Fragment, type JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import { OMISSION_TEXTS } from '../../common/text/result_text.js';
 import { describeStep, describeStepError, versionAdvice } from '../../common/text/step_text.js';
-import { describePendingUndos, stepTitle, stepUndoneBy, undoNoteOf } from '../../common/text/undo_text.js';
+import {
+  describePendingUndos,
+  skippedUndos,
+  stepTitle,
+  stepUndoneBy,
+  undoNoteOf,
+} from '../../common/text/undo_text.js';
 import { formatElapsed } from '../../common/time/duration.js';
 import type { MessageStatus } from '../api_types.js';
 import { formatJson } from '../body_format.js';
@@ -100,10 +106,7 @@ function RecordedStep(props: {
       title={stepTitle(step.name)}
       detail={
         <>
-          <Time instant={step.at} /> · {text}{' '}
-          {note && (
-            <Badge tone={note === 'undone' ? 'warning' : 'info'}>{note === 'undone' ? 'Undone' : 'Undo pending'}</Badge>
-          )}
+          <Time instant={step.at} /> · {text} {note && <UndoBadge note={note} status={status} />}
         </>
       }
     >
@@ -114,6 +117,18 @@ function RecordedStep(props: {
       )}
     </Step>
   );
+}
+
+/** An undo is pending only once the workflow has a reason to run it. */
+function UndoBadge(props: { note: NonNullable<ReturnType<typeof undoNoteOf>>; status: MessageStatus }): JSX.Element {
+  const { note, status } = props;
+  if (note === 'undone') return <Badge tone="warning">Undone</Badge>;
+  if (note === 'undo skipped') return <Badge tone="bad">Undo skipped</Badge>;
+  return mustUndo(status) ? <Badge tone="warning">Undo pending</Badge> : <Badge tone="neutral">Can be undone</Badge>;
+}
+
+function mustUndo({ undoing, abort_requested }: MessageStatus): boolean {
+  return undoing === true || abort_requested === true;
 }
 
 function isAborted({ state, outcome, abort_requested }: MessageStatus): boolean {
@@ -180,7 +195,7 @@ function Present({ sent_at, status }: { sent_at: string; status: MessageStatus }
 
 /** What has been undone, and what an abort would do. The lists also have the steps that have begun and not finished. */
 function Undos({ status }: { status: MessageStatus }): JSX.Element | null {
-  const { undoing, abort_requested, undone_steps, abort_too_late, outcome, version } = status;
+  const { undone_steps, abort_too_late, outcome, version } = status;
   const pending = describePendingUndos(status);
   const undone = undone_steps?.join(', ') || undefined;
   const advice = versionAdvice(status);
@@ -191,7 +206,11 @@ function Undos({ status }: { status: MessageStatus }): JSX.Element | null {
       {version ? `The workflow began under version ${version}.` : null}
       {advice && ` ${advice}`}
       <Named before="It has undone" name={undone} />
-      <Named before={undoing || abort_requested ? 'It has yet to undo' : 'An abort would undo'} name={pending} />
+      {skippedUndos(status) ? (
+        <Named before="The undos were skipped. It has not undone" name={pending} />
+      ) : (
+        <Named before={mustUndo(status) ? 'It has yet to undo' : 'An abort would undo'} name={pending} />
+      )}
       {is_too_late && ' An abort is too late, for example because a final step has begun.'}
     </p>
   );

@@ -2,7 +2,7 @@
 
 import { Fragment, type JSX } from 'preact';
 import { HISTORY_LOST } from '../../common/text/error_text.js';
-import { describePendingUndos } from '../../common/text/undo_text.js';
+import { describePendingUndos, skippedUndos } from '../../common/text/undo_text.js';
 import { queuePath, RequestError, request, withQuery } from '../api.js';
 import type { Message, MessageStatus, Queue } from '../api_types.js';
 import { clusterNow } from '../change_stamp.js';
@@ -274,7 +274,7 @@ function PendingUndos({ groups }: { groups: readonly MessageStatus[] }): JSX.Ele
   return (
     <>
       {groups
-        .filter(({ undos_pending }) => undos_pending)
+        .filter((status) => status.undos_pending && !skippedUndos(status))
         .map((status) => (
           <p key={status.group}>
             In the group {status.group}, an abort undoes <code>{describePendingUndos(status)}</code>.

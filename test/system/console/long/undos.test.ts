@@ -14,13 +14,15 @@ browserTest('the timeline shows what an abort would undo, what has been undone, 
   const [order, shipped] = [await charge(), await charge()];
   await shipped.ship();
   const tab = await Tab.open(t, url(), `queues/orders/messages/${order.id}`);
-  await tab.sees('Undo pending');
+  await tab.sees('Can be undone');
+  t.is(await tab.page.getByText('Undo pending').count(), 0);
   await tab.sees('The workflow began under version 3. An abort would undo charge.');
   await tab.press('Abort');
   await tab.sees('In the group default, an abort undoes charge.');
   await tab.submit('Abort');
   await tab.confirms('The workflow runs its undos, and then ends.');
   await tab.seesStatus('Undoing');
+  await tab.sees('Undo pending');
   await order.undo();
   await order.step({ name: 'phxqueue:undo:charge' });
   await tab.sees('undo of charge');
@@ -32,6 +34,16 @@ browserTest('the timeline shows what an abort would undo, what has been undone, 
   await tab.submit('Abort');
   await tab.sees('The abort is too late');
   t.deepEqual(tab.problems, []);
+});
+
+browserTest('a forced abort says that the undos were skipped', async (t) => {
+  const order = await (await newOrders('forced'))();
+  await api('POST', `queues/forced/messages/${order.id}/abort`, { force: true });
+  const tab = await Tab.open(t, url(), `queues/forced/messages/${order.id}`);
+  await tab.seesStatus('Aborted');
+  await tab.sees('The undos were skipped. It has not undone charge.');
+  await tab.sees('Undo skipped');
+  t.notRegex((await tab.page.locator('main').textContent()) ?? '', /Undo pending|yet to undo|would undo/);
 });
 
 browserTest('the dialogs say what they have left out, and remove it if the operator asks for that', async (t) => {
