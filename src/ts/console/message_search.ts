@@ -46,14 +46,14 @@ export interface DeadLetterSample {
   readonly is_complete: boolean;
 }
 
-/** Reads the first 1,000 dead letters of one group or of all, including those that wait in the dead-letter queue. */
-export async function sampleDeadLetters(queue: Queue, group?: string): Promise<DeadLetterSample> {
-  const own = await searchMessages(
-    [withQuery(queuePath(queue.name, 'dead-letters'), { group })],
-    '',
-    BATCH_MESSAGES_MAX,
-  );
-  const moved = await searchMessages(await movedListing(queue), '', BATCH_MESSAGES_MAX - own.messages.length);
+/** Selects dead letters. */
+export type LetterFilter = Readonly<Partial<Record<'group' | 'kind' | 'tenant' | 'key', string | undefined>>>;
+
+/** Reads the first 1,000 dead letters that match, including those that wait in the dead-letter queue. */
+export async function sampleDeadLetters(queue: Queue, filter: LetterFilter = {}): Promise<DeadLetterSample> {
+  const { group, ...fields } = filter;
+  const own = await searchMessages([withQuery(queuePath(queue.name, 'dead-letters'), filter)], '', BATCH_MESSAGES_MAX);
+  const moved = await searchMessages(await movedListing(queue, fields), '', BATCH_MESSAGES_MAX - own.messages.length);
   const letters = [
     ...own.messages.map(({ reason = '', ...letter }) => ({ ...letter, reason })),
     ...moved.messages.flatMap(({ origin, ...message }) =>
@@ -64,10 +64,10 @@ export async function sampleDeadLetters(queue: Queue, group?: string): Promise<D
 }
 
 /** The path that lists the ready messages of the dead-letter queue, if there is one that the user may list. */
-async function movedListing({ dead_letter_queue: name }: Queue): Promise<string[]> {
+async function movedListing({ dead_letter_queue: name }: Queue, filter: LetterFilter): Promise<string[]> {
   if (name === null || !mayListSome(name)) return [];
   const [group] = listableGroups(await request<Queue>('GET', queuePath(name)));
-  return [withQuery(queuePath(name, 'messages'), { group: group?.name })];
+  return [withQuery(queuePath(name, 'messages'), { ...filter, group: group?.name })];
 }
 
 /**

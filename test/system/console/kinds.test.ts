@@ -52,7 +52,7 @@ browserTest('the dead letters of a kind continue after empty pages', async (t) =
 
   // The server finds no match in its first three replies.
   let empty = 3;
-  await tab.page.route(/dead-letters\?kind=/, (route) =>
+  await tab.page.route(/dead-letters\?kind=.*limit=25\b/, (route) =>
     empty-- > 0 ? route.fulfill({ json: { messages: [], next: 'default~' } }) : route.continue(),
   );
   await enterKind(tab, 'resize');
@@ -63,7 +63,7 @@ browserTest('the dead letters of a kind continue after empty pages', async (t) =
     (await tab.buttons()).filter((text) => / all/.test(text)),
     ['Redrive all matching', 'Drop all matching'],
   );
-  t.is(await tab.card('Errors').count(), 0);
+  await tab.row('Errors', 'declined1Redrive 1').waitFor();
   t.deepEqual(await tab.audit(), []);
   await tab.follow('Clear the filters');
   await assertEventually(t, () => kinds(tab, 'Dead letters'), ['mail', 'resize']);

@@ -29,7 +29,11 @@ export function Table<Row>(props: {
         <tr>
           {columns.map(({ label, kind, heading, sorted }) => (
             <th key={label} scope="col" data-kind={kind} aria-sort={sorted}>
-              {heading ?? <span class={kind === 'actions' ? 'unseen' : 'label'}>{label}</span>}
+              {kind === 'select' ? (
+                <Target>{heading}</Target>
+              ) : (
+                (heading ?? <span class={kind === 'actions' ? 'unseen' : 'label'}>{label}</span>)
+              )}
             </th>
           ))}
         </tr>
@@ -39,7 +43,7 @@ export function Table<Row>(props: {
           <tr key={props.keyOf(row)}>
             {columns.map(({ label, kind, cell }) => (
               <td key={label} data-kind={kind} data-label={label}>
-                {cell(row)}
+                {kind === 'select' ? <Target>{cell(row)}</Target> : cell(row)}
               </td>
             ))}
           </tr>
@@ -47,6 +51,12 @@ export function Table<Row>(props: {
       </tbody>
     </table>
   );
+}
+
+/** Widens the area in which a tap ticks a checkbox. */
+function Target({ children }: { children: ComponentChildren }): JSX.Element {
+  // biome-ignore lint/a11y/noLabelWithoutControl: the child is the checkbox
+  return <label class="target">{children}</label>;
 }
 
 /** A number. Zero is faint, so that the other numbers stand out. */

@@ -3,15 +3,17 @@
 import type { JSX } from 'preact';
 import { CLOCK_AGREEMENT_MS } from '../../common/time/clock_limits.js';
 import type { ClusterJson, NodeJson, ReconciliationJson, StoreJson } from '../api_types.js';
-import { Badge, Empty, Loaded, Notice } from '../components/feedback.js';
+import { Badge, Empty, Loaded } from '../components/feedback.js';
 import { Card, Facts, PageTitle } from '../components/layout.js';
 import { type Column, Count, Table } from '../components/table.js';
 import { Health, Verdict } from '../components/verdict.js';
 import { formatAge, formatBytes, formatTime, NONE, nodeName, plural, sentence } from '../format.js';
 import { useGet } from '../resource.js';
+import { isStatusOnly } from '../session.js';
 import { Memory } from './memory.js';
 import { Moves } from './moves.js';
 import { Stores } from './stores.js';
+import { ClusterWarnings } from './warnings.js';
 
 /** Each request asks every node for its report, which changes slowly. */
 const RECONCILIATION_POLL_MS = 15_000;
@@ -37,28 +39,31 @@ export function ClusterView(): JSX.Element {
     <>
       <PageTitle title="Cluster" detail={<Health cluster={cluster} />} />
       <Loaded resource={cluster}>
-        {({ nodes, stores, backup, warnings = [] }) => (
+        {(status) => (
           <>
-            {warnings.map((text) => (
-              <Notice key={text} tone="warning">
-                {text}
-              </Notice>
+            <ClusterWarnings cluster={status} />
+            {(status.stores.length > 1 || status.nodes.some(({ site }) => site)) && <Stores />}
+            {status.stores.length > 1 && !isStatusOnly() && <Moves />}
+            <Nodes cluster={status} />
+            {status.stores.map((store) => (
+              <Masters key={store.store_id} store={store} nodes={status.nodes} is_only={status.stores.length === 1} />
             ))}
-            {(stores.length > 1 || nodes.some(({ site }) => site)) && <Stores />}
-            {stores.length > 1 && <Moves />}
-            <Card title="Nodes">
-              <Table label="Nodes" columns={nodeColumns(stores.length > 1)} rows={nodes} keyOf={keyOf} />
-              <Notes notes={nodes.flatMap(({ address, reason }) => (reason === null ? [] : [[address, reason]]))} />
-            </Card>
-            {stores.map((store) => (
-              <Masters key={store.store_id} store={store} nodes={nodes} is_only={stores.length === 1} />
-            ))}
-            {backup !== undefined && <Backup backup={backup} />}
-            <Reconciliation />
+            {status.backup !== undefined && <Backup backup={status.backup} />}
+            {!isStatusOnly() && <Reconciliation />}
           </>
         )}
       </Loaded>
     </>
+  );
+}
+
+/** The table of all nodes. */
+export function Nodes({ cluster: { nodes, stores } }: { cluster: ClusterJson }): JSX.Element {
+  return (
+    <Card title="Nodes">
+      <Table label="Nodes" columns={nodeColumns(stores.length > 1)} rows={nodes} keyOf={keyOf} />
+      <Notes notes={nodes.flatMap(({ address, reason }) => (reason === null ? [] : [[address, reason]]))} />
+    </Card>
   );
 }
 

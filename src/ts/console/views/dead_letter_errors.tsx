@@ -1,12 +1,13 @@
 /** Groups the dead letters of a queue by their last error. */
 import type { JSX } from 'preact';
+import { useRef } from 'preact/hooks';
 import type { Queue } from '../api_types.js';
+import { useFilteredList } from '../components/filter_input.js';
 import { Card } from '../components/layout.js';
 import { type Column, Count, Pager, Table } from '../components/table.js';
 import { type ErrorGroup, groupByError } from '../error_groups.js';
 import { formatNumber, plural } from '../format.js';
-import { sampleDeadLetters } from '../message_search.js';
-import { useResource } from '../resource.js';
+import { type LetterFilter, sampleDeadLetters } from '../message_search.js';
 import { mayRedrive } from '../rights.js';
 import { linkWith } from '../router.js';
 import { DeadLetterActions, type Letter } from './dead_letter_actions.js';
@@ -21,12 +22,19 @@ type Row = ErrorGroup<Letter>;
  */
 export function DeadLetterErrors(props: {
   queue: Queue;
-  group: string | undefined;
+  /** All filters apply but `reason`, which this card chooses. */
+  filter: LetterFilter;
   has_dead: boolean;
 }): JSX.Element | null {
-  const { queue, group, has_dead } = props;
+  const { queue, has_dead } = props;
+  const { group, kind, tenant, key } = props.filter;
+  const filter = { group, kind, tenant, key };
   // The list below reports a failure to load.
-  const { data } = useResource(`${group} ${has_dead}`, () => sampleDeadLetters(queue, group), { poll_ms: null });
+  const current = useFilteredList(JSON.stringify([filter, has_dead]), () => sampleDeadLetters(queue, filter));
+  // The old rows stay while the new ones load, so that the filters below do not move. Their buttons do not.
+  const shown_data = useRef(current.data);
+  if ((current.data ?? current.error) !== undefined) shown_data.current = current.data;
+  const data = shown_data.current;
   if (data === undefined || data.letters.length === 0) return null;
   const groups = groupByError(data.letters);
   const rows = groups.slice(0, ERRORS_MAX);
@@ -48,7 +56,8 @@ export function DeadLetterErrors(props: {
     mayRedrive(queue) && {
       label: 'Actions',
       kind: 'actions',
-      cell: ({ items }) => <DeadLetterActions queue={queue.name} letters={items} kind="batch" can_drop={can_drop} />,
+      cell: ({ items }) =>
+        current.data && <DeadLetterActions queue={queue.name} letters={items} kind="batch" can_drop={can_drop} />,
     },
   ];
   const shown = rows.length < groups.length ? `The ${rows.length} most frequent of ` : '';

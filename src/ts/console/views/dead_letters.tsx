@@ -11,7 +11,7 @@ import { Card } from '../components/layout.js';
 import { MessageSummary, Time, tenantColumn } from '../components/message_cells.js';
 import { kindColumn } from '../components/message_kind.js';
 import { type Column, Count, Pager, Table, usePageLinks } from '../components/table.js';
-import { formatNumber, NONE, plural } from '../format.js';
+import { formatNumber, plural } from '../format.js';
 import { searchMessages } from '../message_search.js';
 import { reloadAll } from '../resource.js';
 import { listableGroups, mayRedrive } from '../rights.js';
@@ -51,7 +51,6 @@ export function DeadLetters({ queue: entry }: { queue: Queue }): JSX.Element {
   const untick = (letters: readonly Letter[]): void =>
     setTicked((keys) => keys.filter((key) => !letters.some((letter) => keyOf(letter) === key)));
   useLayoutEffect(() => setTicked((keys) => rows.map(keyOf).filter((key) => keys.includes(key))), [page.data]);
-  const has_blockers = rows.some(({ blocks_key }) => blocks_key);
   const can_redrive = mayRedrive(entry);
   const columns: (Column<ListedMessage> | false)[] = [
     can_redrive && {
@@ -75,19 +74,10 @@ export function DeadLetters({ queue: entry }: { queue: Queue }): JSX.Element {
         />
       ),
     },
-    { label: 'Message', kind: 'title', cell: (row) => <MessageSummary queue={queue} message={row} /> },
+    { label: 'Message', kind: 'title', cell: (row) => <LetterSummary queue={queue} letter={row} /> },
     kindColumn(rows),
     tenantColumn(rows),
-    has_blockers && {
-      label: 'Order',
-      cell: (row) => <div class="state">{row.blocks_key ? <Badge tone="warning">Blocks its key</Badge> : NONE}</div>,
-    },
-    { label: 'Last error', kind: 'wide', cell: (row) => <div class="reason brief">{row.reason}</div> },
-    rows.some(({ failed_step }) => failed_step !== undefined) && {
-      label: 'Step',
-      cell: (row) => <span class="clipped">{row.failed_step ?? NONE}</span>,
-    },
-    lease_groups.length > 1 && { label: 'Group', cell: (row) => row.group },
+    lease_groups.length > 1 && { label: 'Group', cell: (row) => <span class="clipped">{row.group}</span> },
     { label: 'Attempts', kind: 'number', cell: ({ attempts }) => <Count value={attempts} /> },
     { label: 'Sent', cell: ({ sent_at }) => <Time instant={sent_at} /> },
     can_redrive && {
@@ -127,7 +117,7 @@ export function DeadLetters({ queue: entry }: { queue: Queue }): JSX.Element {
   );
   return (
     <>
-      {!is_filtered && <DeadLetterErrors queue={entry} group={group} has_dead={dead > 0} />}
+      <DeadLetterErrors queue={entry} filter={{ ...filter, group }} has_dead={dead > 0} />
       <Card title="Dead letters" actions={actions}>
         <div class="actions filter-row">
           {Object.entries(FILTERS).map(([name, label]) => (
@@ -170,6 +160,23 @@ export function DeadLetters({ queue: entry }: { queue: Queue }): JSX.Element {
           )}
         </Loaded>
       </Card>
+    </>
+  );
+}
+
+/** The error has no column of its own, because two wide columns would leave too little space for either. */
+function LetterSummary({ queue, letter }: { queue: string; letter: ListedMessage }): JSX.Element {
+  const { reason, failed_step, blocks_key } = letter;
+  return (
+    <>
+      <MessageSummary queue={queue} message={letter} />
+      <div class="reason brief">{reason}</div>
+      {failed_step !== undefined && (
+        <small>
+          In the step <code>{failed_step}</code>{' '}
+        </small>
+      )}
+      {blocks_key && <Badge tone="warning">Blocks its key</Badge>}
     </>
   );
 }

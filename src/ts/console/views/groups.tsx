@@ -68,7 +68,7 @@ export function Groups({ queue: { name: queue, groups, pub_id, unmatched } }: { 
   );
   return (
     <>
-      <CountTiles counts={sumCounts(groups)} unmatched={unmatched} />
+      <CountTiles counts={groups.length > 0 ? sumCounts(groups) : (stats.data?.queue ?? {})} unmatched={unmatched} />
       {may('monitor', queue) && <Loaded resource={stats}>{({ history }) => <Charts history={history} />}</Loaded>}
       <Card title="Groups" actions={add}>
         {groups.length === 0 ? (

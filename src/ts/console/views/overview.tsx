@@ -6,17 +6,17 @@ import type { ClusterJson, StatsJson } from '../api_types.js';
 import { Charts } from '../components/charts.js';
 import { CountTiles } from '../components/counts.js';
 import { DialogButton, FormDialog } from '../components/dialog.js';
-import { CopyButton, Loaded, Notice } from '../components/feedback.js';
+import { CopyButton, Loaded } from '../components/feedback.js';
 import { Field, type FieldReader, nameIn } from '../components/fields.js';
 import { Card, PageTitle } from '../components/layout.js';
 import { Health } from '../components/verdict.js';
 import { FieldError } from '../field_error.js';
-import { plural } from '../format.js';
 import { useGet } from '../resource.js';
-import { go, linkTo, place } from '../router.js';
-import { grants, may, maySomewhere, storedSecret } from '../session.js';
-import { fullQueues } from './memory.js';
+import { go, linkTo } from '../router.js';
+import { grants, isStatusOnly, may, maySomewhere, storedSecret } from '../session.js';
+import { Nodes } from './cluster.js';
 import { PlainQueueList, QueueList, statsQuery } from './queue_list.js';
+import { ClusterWarnings, QueueWarnings } from './warnings.js';
 
 /** The overview. It leaves out what the key may not monitor. */
 export function Overview(): JSX.Element {
@@ -24,7 +24,10 @@ export function Overview(): JSX.Element {
   // The statistics omit the queues that the key may use but not monitor.
   const monitors_all = grants().every(({ queues }) => may('monitor', queues));
   const path = withQuery('stats', monitors_all ? statsQuery() : { limit: 0 });
-  const stats = useGet<StatsJson>(maySomewhere('monitor') ? path : null, { keeps_data: true });
+  const has_stats = maySomewhere('monitor') && !isStatusOnly();
+  const stats = useGet<StatsJson>(has_stats ? path : null, { keeps_data: true });
+  // An old status says nothing about the present once the gateway has stopped answering.
+  const status = cluster.error === undefined ? cluster.data : undefined;
   // The first command creates a queue, and the other commands must stay on the page.
   const was_empty = useRef(false);
   was_empty.current ||= stats.data !== undefined && isEmpty(stats.data);
@@ -37,17 +40,19 @@ export function Overview(): JSX.Element {
           </DialogButton>
         )}
       </PageTitle>
-      {maySomewhere('monitor') && (
+      {status !== undefined && <ClusterWarnings cluster={status} />}
+      {status !== undefined && needsNodes(status) && <Nodes cluster={status} />}
+      {has_stats && (
         <Loaded resource={stats}>
           {(data) => (
             <>
               {was_empty.current && may('admin') && <FirstMessage />}
               {!(isEmpty(data) && may('admin')) && (
                 <>
-                  <Warnings stats={data} can_filter={monitors_all} />
+                  <QueueWarnings stats={data} can_filter={monitors_all} />
                   <CountTiles counts={data.totals} />
                   <Charts history={data.history} />
-                  {monitors_all && <QueueList stats={data} full={fullQueues(cluster.data)} />}
+                  {monitors_all && <QueueList stats={data} cluster={cluster.data} />}
                 </>
               )}
             </>
@@ -59,40 +64,12 @@ export function Overview(): JSX.Element {
   );
 }
 
-function isEmpty({ complete, totals }: StatsJson): boolean {
-  return complete && totals.queues === 0;
+function needsNodes({ health, nodes }: ClusterJson): boolean {
+  return health.status === 'unavailable' || nodes.some(({ state, role }) => state !== 'ready' && role !== 'none');
 }
 
-function Warnings({ stats, can_filter }: { stats: StatsJson; can_filter: boolean }): JSX.Element {
-  const count = stats.totals.unattended_queues;
-  const { blocked_keys } = stats.totals;
-  const is_filtered = place.value.query['unattended'] !== undefined;
-  return (
-    <>
-      {!stats.complete && (
-        <Notice tone="warning">A master does not answer, so some counts are outdated or missing.</Notice>
-      )}
-      {blocked_keys > 0 && (
-        <Notice tone="warning">
-          <span>
-            {plural(blocked_keys, 'key')} {blocked_keys === 1 ? 'is' : 'are'} blocked. A key's messages wait until its
-            dead letter is redriven or dropped.
-          </span>
-          {can_filter && <a href={linkTo('', { sort: 'blocked_keys', order: 'desc' })}>List those queues first</a>}
-        </Notice>
-      )}
-      {count > 0 && (
-        <Notice tone="warning">
-          <span>
-            {plural(count, 'queue')} {count === 1 ? 'has' : 'have'} a group with a backlog and no worker.
-          </span>
-          {can_filter && !is_filtered && (
-            <a href={linkTo('', { unattended: true })}>Show {count === 1 ? 'it' : 'them'}</a>
-          )}
-        </Notice>
-      )}
-    </>
-  );
+function isEmpty({ complete, totals }: StatsJson): boolean {
+  return complete && totals.queues === 0;
 }
 
 function FirstMessage(): JSX.Element {

@@ -2,8 +2,9 @@
 
 import type { JSX } from 'preact';
 import { NAME_LENGTH_MAX } from '../../common/queue_api/api_limits.js';
+import { STUCK_SEND_MS } from '../../common/queue_api/waiting_sends.js';
 import { type Query, queuePath, withQuery } from '../api.js';
-import type { GroupCounts, Queue, QueueSummaryJson, StatsJson } from '../api_types.js';
+import type { ClusterJson, GroupCounts, Queue, QueueSummaryJson, StatsJson } from '../api_types.js';
 import { BlockedKeysBadge, countColumns, sumCounts } from '../components/counts.js';
 import { Badge, Empty, Loaded } from '../components/feedback.js';
 import { VERBATIM } from '../components/fields.js';
@@ -13,15 +14,23 @@ import { formatNumber, plural } from '../format.js';
 import { useGet } from '../resource.js';
 import { mayListSome } from '../rights.js';
 import { go, linkTo, linkWith, place } from '../router.js';
+import { fullQueues } from './memory.js';
 import { HeldTenantsBadge } from './tenants.js';
+import { STOPS } from './warnings.js';
 
 const PAGE_SIZE = 25;
 
 type Row = GroupCounts &
   Pick<
     QueueSummaryJson,
-    'name' | 'paused_groups' | 'held_groups' | 'groups_with_held_tenants' | 'unattended_groups'
-  > & { readonly is_full?: boolean };
+    | 'name'
+    | 'paused_groups'
+    | 'held_groups'
+    | 'groups_with_held_tenants'
+    | 'unattended_groups'
+    | 'needs_group'
+    | 'oldest_waiting_send_age_ms'
+  > & { readonly is_full?: boolean; readonly down_receivers?: readonly string[] };
 
 const NAME: Column<Row> = {
   label: 'Queue',
@@ -32,12 +41,18 @@ const NAME: Column<Row> = {
     held_groups = [],
     groups_with_held_tenants = [],
     unattended_groups,
+    needs_group,
+    oldest_waiting_send_age_ms,
     is_full,
+    down_receivers = [],
     blocked_keys,
   }) => (
     <>
       <a href={linkTo(queuePath(name))}>{name}</a>
       {is_full && <Badge tone="bad">Refuses sends: memory</Badge>}
+      {down_receivers.length > 0 && <Badge tone="bad">Receiver down{whichGroups(down_receivers)}</Badge>}
+      {needs_group && <Badge tone="warning">No group</Badge>}
+      {oldest_waiting_send_age_ms >= STUCK_SEND_MS && <Badge tone="warning">Sends wait</Badge>}
       <BlockedKeysBadge count={blocked_keys} />
       {unattended_groups.length > 0 && <Badge tone="warning">No worker{whichGroups(unattended_groups)}</Badge>}
       {paused_groups.length > 0 && <Badge tone="neutral">Paused{whichGroups(paused_groups)}</Badge>}
@@ -54,19 +69,23 @@ const COUNT_COLUMNS = countColumns<Row>(({ name }) =>
 
 /** The parameters of `GET /v1/stats` for the current URL. */
 export function statsQuery(): Query {
-  const { search, sort, order, offset, unattended } = place.value.query;
-  return { search: search?.trim(), sort, order, offset, unattended, limit: PAGE_SIZE };
+  const { query } = place.value;
+  const names = ['sort', 'order', 'offset', ...STOPS.map(({ name }) => name)];
+  return { ...Object.fromEntries(names.map((name) => [name, query[name]])), search: query['search']?.trim(), limit: PAGE_SIZE };
 }
 
-/** The queues with their counts and rates. `full` names those that have used up their memory. */
-export function QueueList({
-  stats: { queues, matches },
-  full,
-}: {
-  stats: StatsJson;
-  full: readonly string[];
-}): JSX.Element {
-  const { search = '', sort = 'name', order = 'asc', unattended, offset: offset_text } = place.value.query;
+/** The queues with their counts and rates. `cluster` names those that are full, or whose push receiver is down. */
+export function QueueList(props: { stats: StatsJson; cluster: ClusterJson | undefined }): JSX.Element {
+  const { queues, matches } = props.stats;
+  const { search = '', sort = 'name', order = 'asc', offset: offset_text } = place.value.query;
+  const stop = STOPS.find(({ name }) => place.value.query[name] !== undefined);
+  const full = fullQueues(props.cluster);
+  const receivers = props.cluster?.failing_webhooks.groups ?? [];
+  const rows = queues.map((queue) => ({
+    ...queue,
+    is_full: full.includes(queue.name),
+    down_receivers: receivers.filter((each) => each.queue === queue.name).map(({ group }) => group),
+  }));
   const offset = Number(offset_text ?? 0);
   const sortable = (column: Column<QueueSummaryJson>, field: string): Column<QueueSummaryJson> => {
     const is_ascending = field === sort ? order !== 'asc' : field === 'name';
@@ -88,7 +107,7 @@ export function QueueList({
   ];
   const filters = (
     <>
-      {unattended !== undefined && <a href={linkWith({ unattended: undefined, offset: undefined })}>Show all queues</a>}
+      {stop !== undefined && <a href={linkWith({ [stop.name]: undefined, offset: undefined })}>Show all queues</a>}
       <input
         type="search"
         aria-label="Filter by name"
@@ -102,16 +121,11 @@ export function QueueList({
   );
   const range = `${formatNumber(offset + 1)}–${formatNumber(offset + queues.length)} of `;
   return (
-    <Card title={unattended === undefined ? 'Queues' : 'Queues without a worker'} actions={filters}>
+    <Card title={stop?.title ?? 'Queues'} actions={filters}>
       {queues.length === 0 ? (
         <Empty title="No queues to show">{search !== '' && `No name contains “${search}”.`}</Empty>
       ) : (
-        <Table
-          label="Queues"
-          columns={columns}
-          rows={queues.map((queue) => ({ ...queue, is_full: full.includes(queue.name) }))}
-          keyOf={({ name }) => name}
-        />
+        <Table label="Queues" columns={columns} rows={rows} keyOf={({ name }) => name} />
       )}
       {matches > 0 && (
         <Pager
@@ -129,7 +143,7 @@ export function PlainQueueList(): JSX.Element {
   const path = withQuery('queues', { after: place.value.query['from'], limit: PAGE_SIZE });
   const page = useGet<{ queues: Queue[]; next: string | null }>(path, { keeps_data: true });
   const links = usePageLinks(page.data?.next);
-  const rowOf = ({ name, groups }: Queue): Row => ({
+  const rowOf = ({ name, groups, bytes, oldest_waiting_send_age_ms = 0 }: Queue): Row => ({
     name,
     paused_groups: groups.filter(({ paused }) => paused).map((group) => group.name),
     held_groups: groups.filter(({ held_until }) => held_until !== undefined).map((group) => group.name),
@@ -137,7 +151,10 @@ export function PlainQueueList(): JSX.Element {
       held_tenants ? [{ name, held_tenants }] : [],
     ),
     unattended_groups: [],
-    ...sumCounts(groups),
+    needs_group: groups.length === 0 && Boolean(bytes),
+    oldest_waiting_send_age_ms,
+    // Only the statistics count the messages of a queue without groups.
+    ...(groups.length > 0 && sumCounts(groups)),
   });
   return (
     <Card title="Queues">
