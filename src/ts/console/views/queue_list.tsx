@@ -71,7 +71,11 @@ const COUNT_COLUMNS = countColumns<Row>(({ name }) =>
 export function statsQuery(): Query {
   const { query } = place.value;
   const names = ['sort', 'order', 'offset', ...STOPS.map(({ name }) => name)];
-  return { ...Object.fromEntries(names.map((name) => [name, query[name]])), search: query['search']?.trim(), limit: PAGE_SIZE };
+  return {
+    ...Object.fromEntries(names.map((name) => [name, query[name]])),
+    search: query['search']?.trim(),
+    limit: PAGE_SIZE,
+  };
 }
 
 /** The queues with their counts and rates. `cluster` names those that are full, or whose push receiver is down. */

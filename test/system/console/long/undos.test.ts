@@ -38,6 +38,7 @@ browserTest('the timeline shows what an abort would undo, what has been undone, 
 
 browserTest('a forced abort says that the undos were skipped', async (t) => {
   const order = await (await newOrders('forced'))();
+  await order.postpone();
   await api('POST', `queues/forced/messages/${order.id}/abort`, { force: true });
   const tab = await Tab.open(t, url(), `queues/forced/messages/${order.id}`);
   await tab.seesStatus('Aborted');
