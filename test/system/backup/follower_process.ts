@@ -78,11 +78,11 @@ export class FollowerProcess {
     this.#run?.child.kill(signal);
   }
 
-  /** Kills the process with SIGKILL, and waits until it is gone. */
-  async kill(): Promise<void> {
+  /** Ends the process with a signal, and waits until it is gone. */
+  async kill(signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
     const run = this.#run;
     this.#run = undefined;
-    run?.child.kill('SIGKILL');
+    run?.child.kill(signal);
     await run?.ended();
   }
 

@@ -3,15 +3,16 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { S3Server } from '../../../harness/s3_server.js';
 import { ServeCluster } from '../../../harness/serve_cluster.js';
-import { listSeries, listSeriesNames } from '../../../src/ts/backup/series/listing.js';
+import { listerOf, listSeriesNames } from '../../../src/ts/backup/series/listing.js';
 import { formatTime, type MarkTimes } from '../../../src/ts/backup/series/names.js';
 import { PHXQUEUE, Run } from '../../support/processes.js';
 import { generatorsOf } from '../../support/random.js';
 import { endHold } from '../backup/fixture.js';
 import { FollowerProcess, loseCluster, restoreCluster } from '../backup/follower_process.js';
 import { Disk } from '../campaign/machines/disk.js';
+import { checkBacklog, sendBacklog } from './backlog.js';
 import { type AgeReading, checkAges, checkRestore } from './checker.js';
-import { FAULTS, type Repair, type Targets, withOverlaps } from './faults.js';
+import { FAULTS, type Repair, type Targets, withOverlaps, writeCredentials } from './faults.js';
 import { drain, Load } from './load.js';
 
 const PREFIX = 'campaign';
@@ -32,6 +33,8 @@ export interface Options {
   readonly keep: string;
   /** Whether large messages pass through a second queue. */
   readonly bulk: boolean;
+  /** The MiB that wait in a third queue. */
+  readonly backlog: number;
 }
 
 /** What a campaign has done and found. */
@@ -40,6 +43,8 @@ export interface Report {
   readonly violations: string[];
   /** Each round, with the highest age that the metric gave, and the time from the repair to the next stored mark. */
   readonly rounds: { faults: readonly string[]; age_ms_max: number; recovery_ms: number }[];
+  /** The bases that the bucket has had. */
+  bases: number;
   /** Each restore, with the messages that it has in the two groups. */
   readonly restores: { at: string; restored: string; worked: number; untouched: number }[];
   confirmed: number;
@@ -49,17 +54,27 @@ export interface Report {
 /** Runs a campaign in this process's own namespaces, whose end stops the servers. It adds its findings to the report. */
 export async function runCampaign(options: Options, folder: string, report: Report): Promise<void> {
   const generatorOf = generatorsOf(options.seed);
-  const disk = await Disk.create(join(folder, 'bucket'));
+  const disk = await Disk.create(join(folder, 'bucket'), `${1_024 + 4 * options.backlog}M`);
   const [cluster, bucket] = await Promise.all([
     ServeCluster.start({ nodes: 3 }),
     S3Server.start({ parent: disk.path }),
   ]);
+  const backlog = await sendBacklog(cluster.urls, options.backlog);
   const load = new Load(cluster.urls, generatorOf('load'));
   await load.start();
   if (options.bulk) await load.startBulk();
-  const settings = { destination: bucket.url(PREFIX), flags: ['--keep', options.keep], env: bucket.env() };
-  const follower = await FollowerProcess.create({ cluster, ...settings });
-  const campaign = new Campaign({ cluster, follower, bucket, disk, random: generatorOf('faults') }, load, report);
+  const credentials_file = join(folder, 'credentials');
+  writeCredentials(bucket, credentials_file);
+  const from_file = { AWS_ACCESS_KEY_ID: '', AWS_SECRET_ACCESS_KEY: '', AWS_SHARED_CREDENTIALS_FILE: credentials_file };
+  const follower = await FollowerProcess.create({
+    cluster,
+    destination: bucket.url(PREFIX),
+    // At the default rate, a large base would outlast the wait for the first mark.
+    flags: ['--keep', options.keep, ...(options.backlog > 0 ? ['--rate', '128MiB'] : [])],
+    env: { ...bucket.env(), ...from_file },
+  });
+  const targets = { cluster, follower, bucket, disk, credentials_file, random: generatorOf('faults') };
+  const campaign = new Campaign(targets, load, backlog, report);
   const random = generatorOf('rounds');
   const rounds =
     options.faults?.map((name) => [name]) ??
@@ -77,13 +92,16 @@ export async function runCampaign(options: Options, folder: string, report: Repo
 class Campaign {
   readonly #targets: Targets;
   readonly #load: Load;
+  readonly #backlog: ReadonlyMap<string, number>;
   readonly #report: Report;
+  readonly #with_base = new Set<string>();
   /** The restorable marks of all listings so far, by their beginnings. The follower may have pruned some. */
   readonly #marks = new Map<number, MarkTimes>();
   /** The follower has reported a mark that began after this time. */
   #known_ms = 0;
 
-  constructor(targets: Targets, load: Load, report: Report) {
+  constructor(targets: Targets, load: Load, backlog: ReadonlyMap<string, number>, report: Report) {
+    this.#backlog = backlog;
     this.#targets = targets;
     this.#load = load;
     this.#report = report;
@@ -158,6 +176,7 @@ class Campaign {
     const restored_ms = await restoreCluster(cluster, follower.source, flags, bucket.env('reader'));
     await endHold(cluster);
     const found = await drain(cluster.urls);
+    const of_backlog = await checkBacklog(cluster.urls, this.#backlog);
     await Promise.all(cluster.nodes.map((node) => node.kill()));
     const restored = formatTime(restored_ms);
     this.#report.restores.push({ at, restored, worked: found.worked.length, untouched: found.untouched.length });
@@ -170,7 +189,7 @@ class Campaign {
       mark === undefined || restored_ms > limit_ms || has_later
         ? [`${restored} is not the last mark before that time`]
         : checkRestore(this.#load.ledger, mark, found);
-    this.#report.violations.push(...problems.map((problem) => `the restore to ${at}: ${problem}`));
+    this.#report.violations.push(...[...problems, ...of_backlog].map((problem) => `the restore to ${at}: ${problem}`));
   }
 
   async #untilNewMark(): Promise<void> {
@@ -201,9 +220,11 @@ class Campaign {
   /** Lists the bucket, and resolves to all marks so far. */
   async #listMarks(): Promise<MarkTimes[]> {
     const destination = await this.#targets.bucket.open(PREFIX);
+    const list = listerOf(destination);
     try {
       for (const name of await listSeriesNames(destination)) {
-        const { restorable_marks } = await listSeries(destination, name);
+        const { restorable_marks, origin } = await list(name);
+        if (origin === null && restorable_marks.length > 0) this.#report.bases = this.#with_base.add(name.id).size;
         for (const { times } of restorable_marks) this.#marks.set(times.began_ms, times);
       }
     } finally {

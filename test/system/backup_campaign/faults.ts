@@ -1,4 +1,5 @@
 /** What goes wrong in the backup campaign. To add a fault, add a row to `FAULTS`. */
+import { renameSync, writeFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { S3Server } from '../../../harness/s3_server.js';
 import type { ServeCluster, ServeProcess } from '../../../harness/serve_cluster.js';
@@ -13,6 +14,8 @@ export interface Targets {
   readonly bucket: S3Server;
   /** The file system of the S3 server. */
   readonly disk: Disk;
+  /** The file from which the follower reads its key of the bucket. */
+  readonly credentials_file: string;
   readonly random: Random;
 }
 
@@ -55,10 +58,24 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
       return () => disk.free();
     },
   },
+  'rotated key': {
+    part: 'bucket',
+    async begin({ bucket, credentials_file }) {
+      await bucket.rotate('follower');
+      return () => writeCredentials(bucket, credentials_file);
+    },
+  },
   'killed node': { part: 'nodes', begin: ({ cluster, random }) => killNodes([random.pick(cluster.nodes)]) },
   'stalled node': { part: 'nodes', begin: ({ cluster, random }) => stall(random.pick(cluster.nodes)) },
   'killed cluster': { part: 'nodes', begin: ({ cluster }) => killNodes(cluster.nodes) },
   'stalled follower': { part: 'follower', begin: ({ follower }) => stall(follower) },
+  'restarted follower': {
+    part: 'follower',
+    async begin({ follower }) {
+      await follower.kill('SIGTERM');
+      return () => follower.start();
+    },
+  },
   'killed follower': {
     part: 'follower',
     async begin({ follower, random }) {
@@ -82,6 +99,13 @@ export function withOverlaps(name: string, random: Random): string[] {
     return random.chance(0.3) ? random.pick(names.filter((other) => FAULTS[other]?.part === part)) : [];
   });
   return names.filter((each) => chosen.includes(each));
+}
+
+/** Replaces a credentials file with one that has the follower's present key. */
+export function writeCredentials(bucket: S3Server, file: string): void {
+  const { AWS_ACCESS_KEY_ID: id, AWS_SECRET_ACCESS_KEY: secret } = bucket.env('follower');
+  writeFileSync(`${file}.new`, `[default]\naws_access_key_id = ${id}\naws_secret_access_key = ${secret}\n`);
+  renameSync(`${file}.new`, file);
 }
 
 async function killNodes(nodes: readonly ServeProcess[]): Promise<Repair> {

@@ -126,6 +126,7 @@ export async function drain(urls: readonly string[]): Promise<Contents> {
   }
 }
 
-function clientOf(urls: readonly string[]): Client {
+/** Returns a quiet client that waits out every outage. */
+export function clientOf(urls: readonly string[]): Client {
   return createClient(urls, { logger: QUIET, timeoutMs: TEST_TIMEOUT_MS });
 }

@@ -8,6 +8,8 @@ import { isConfined, runConfined, shell } from '../campaign/machines/namespace.j
 import { type Options, type Report, runCampaign } from './campaign.js';
 import { FAULTS } from './faults.js';
 
+const MEMORY_BACKLOG_MIB_MAX = 128;
+
 const options = new Command()
   .description('Takes a continuous backup through faults, restores it, and prints a report as JSON. It needs root.')
   .option('--seed <number>', 'the seed of the faults and of the times to restore', Number, 1)
@@ -16,6 +18,7 @@ const options = new Command()
   .option('--restores <count>', 'the restores to random times', Number, 5)
   .option('--keep <duration>', "the follower's --keep; a short one adds new series and pruning", '7d')
   .option('--bulk', 'also send and acknowledge large messages, so that the nodes truncate their logs', false)
+  .option('--backlog <MiB>', 'first store this much in a queue that has no workers', Number, 0)
   .addOption(new Option('--folder <path>').hideHelp())
   .parse()
   .opts<Options & { folder: string }>();
@@ -33,9 +36,18 @@ async function runOutside(): Promise<number> {
 
 async function runInside(): Promise<number> {
   process.env['TMPDIR'] = options.folder;
-  // The files are in memory, and disappear with the namespaces even after a kill.
-  await shell('ip link set lo up; mount -t tmpfs tmpfs "$1"', options.folder);
-  const report: Report = { seed: options.seed, violations: [], rounds: [], restores: [], confirmed: 0, spans: 0 };
+  await shell('ip link set lo up');
+  // Unless they are too large for that, the files are in memory, and disappear with the namespaces even after a kill.
+  if (options.backlog <= MEMORY_BACKLOG_MIB_MAX) await shell('mount -t tmpfs tmpfs "$1"', options.folder);
+  const report: Report = {
+    seed: options.seed,
+    violations: [],
+    rounds: [],
+    restores: [],
+    confirmed: 0,
+    spans: 0,
+    bases: 0,
+  };
   const interrupted = new Promise<never>((_, reject) => {
     process.stdin.resume().once('end', () => reject('its parent has ended'));
     process.once('SIGTERM', reject).once('SIGINT', reject).on('uncaughtException', reject);

@@ -23,9 +23,9 @@ export class Disk {
     this.path = path;
   }
 
-  static async create(path: string): Promise<Disk> {
+  static async create(path: string, size = SIZE): Promise<Disk> {
     await shell(
-      `mkdir "$1"; truncate -s ${SIZE} "$1.img"; mkfs.ext4 -q -m 0 -b 4096 -J size=8 "$1.img"; ${MOUNT}`,
+      `mkdir "$1"; truncate -s ${size} "$1.img"; mkfs.ext4 -q -m 0 -b 4096 -J size=8 "$1.img"; ${MOUNT}`,
       path,
     );
     return new Disk(path);
