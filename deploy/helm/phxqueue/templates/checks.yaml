@@ -45,6 +45,11 @@
     {{- fail "a recovered file is not encrypted: clear restore.identitySecret" }}
   {{- end }}
   {{- /* Helm refuses before it stops the nodes. */}}
+  {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+    {{- if and (dig "metadata" "annotations" "phxqueue/recovery" "" .) (dig "status" "readyReplicas" 0 .) }}
+      {{- fail "the nodes serve, but a rollback has brought back recover.claims, which would stop them: add --set recover=null" }}
+    {{- end }}
+  {{- end }}
   {{- if not (include "phxqueue.isOffline" .) }}
     {{- range append .Values.recover.claims (include "phxqueue.restoreClaim" .) }}
       {{- if not (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace .) }}

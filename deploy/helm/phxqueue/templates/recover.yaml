@@ -3,6 +3,24 @@
 {{- $args := list }}
 {{- range .Values.recover.claims }}{{ $args = append $args (printf "/var/old/%s" .) }}{{ end }}
 {{- if .Values.recover.dropUnusable }}{{ $args = append $args "--drop-unusable" }}{{ end }}
+{{- if not (include "phxqueue.isOffline" .) }}
+{{- /*
+This hook replaces the StatefulSet with one that has no pods. A rollback does not run it, whereas a count of 0 in the
+revision itself would stop all nodes again. The next upgrade restores the count.
+*/}}
+{{- $stopped := include (print .Template.BasePath "/statefulset.yaml") . | fromYaml }}
+{{- $_ := set $stopped.spec "replicas" 0 }}
+{{- $_ = set $stopped.metadata.labels "app.kubernetes.io/managed-by" .Release.Service }}
+{{- $_ = merge $stopped.metadata.annotations (dict
+  "helm.sh/hook" "post-install,post-upgrade"
+  "helm.sh/hook-weight" "-1"
+  "helm.sh/hook-delete-policy" "before-hook-creation"
+  "meta.helm.sh/release-name" .Release.Name
+  "meta.helm.sh/release-namespace" .Release.Namespace
+) }}
+{{ toYaml $stopped }}
+---
+{{- end }}
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -30,7 +30,7 @@ metadata:
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-rollout }
 subjects:
   - { kind: ServiceAccount, name: {{ $name }}-rollout, namespace: {{ quote .Release.Namespace }} }
-{{- if not (include "phxqueue.isRecovering" .) }}
+{{- if not (and (include "phxqueue.isRecovering" .) (include "phxqueue.isOffline" .)) }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -38,7 +38,7 @@ metadata:
   name: {{ $name }}-rollout{{ include "phxqueue.hookSuffix" . }}
   labels: {{ include "phxqueue.labels" . }}
   annotations:
-    helm.sh/hook: post-upgrade,post-rollback
+    helm.sh/hook: {{ if not (include "phxqueue.isRecovering" .) }}post-upgrade,{{ end }}post-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     {{- include "phxqueue.argoHook" . | nindent 4 }}
 spec:

@@ -7,10 +7,11 @@ kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{ include "phxqueue.labels" . }}
-  annotations: { phxqueue/members: "{{ .Values.replicas }}" }
+  annotations: { phxqueue/members: "{{ .Values.replicas }}"{{ if include "phxqueue.isRecovering" . }}, phxqueue/recovery: "true"{{ end }} }
 spec:
   serviceName: {{ $name }}-peers
-  replicas: {{ if include "phxqueue.isRecovering" . }}0{{ else }}{{ .Values.replicas }}{{ end }}
+  {{- /* Under Helm, the hook in recover.yaml stops the nodes. Other tools keep no revisions. */}}
+  replicas: {{ if and (include "phxqueue.isRecovering" .) (include "phxqueue.isOffline" .) }}0{{ else }}{{ .Values.replicas }}{{ end }}
   # No node becomes ready alone, so the pods must start together.
   podManagementPolicy: Parallel
   # With Parallel, a RollingUpdate may delete a pod while another one is unready, and so lose the majority. After a

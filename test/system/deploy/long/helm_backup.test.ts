@@ -108,6 +108,44 @@ kubernetesTest('an upgrade keeps the old follower until the new one is ready', a
   await t.throwsAsync(upgrade(`${RECOVER},recover.claims={data-0}`), { message: /data-0, which does not exist/ });
 });
 
+kubernetesTest('a recovery stops the nodes, but a rollback to its revision does not', async (t, namespace) => {
+  const { kubelet, output } = namespace;
+  await output(`helm install phxqueue ${CHART} --set replicas=1`);
+  await kubelet.pods(1);
+  await createClaim(namespace, 'backups', 'ReadWriteMany');
+  const upgrade = (values: string) =>
+    output(`helm upgrade phxqueue ${CHART} --reset-then-reuse-values --set ${values}`);
+  const replicas = () => output('kubectl get statefulset phxqueue -o jsonpath={.spec.replicas}');
+  const withJob = async (name: string, command: Promise<string>): Promise<void> => {
+    const succeed = async (): Promise<void> => {
+      const [pod] = (await kubelet.pods(1, `job-name=phxqueue-${name}`)) as [Pod];
+      await output(`kubectl patch pod ${pod.metadata.name} --subresource status -p {"status":{"phase":"Succeeded"}}`);
+    };
+    await Promise.all([command, succeed()]);
+  };
+  // The manual lets an operator repeat the first step.
+  for (const _ of [1, 2]) {
+    await withJob('recover', upgrade(RECOVER));
+    t.is(await replicas(), '0');
+    // This control plane has no garbage collector, which would delete the pods of the replaced StatefulSet.
+    await output('kubectl delete pod phxqueue-0 --ignore-not-found');
+    await kubelet.pods(0);
+  }
+  await withJob('rollout', upgrade('recover=null'));
+  const [before] = await kubelet.pods(1);
+  await kubelet.report('phxqueue-0', 'available');
+
+  t.notRegex(await output('helm get manifest phxqueue --revision 2'), /replicas: 0/);
+  await withJob('rollout', output('helm rollback phxqueue 2'));
+  t.is(await replicas(), '1');
+  like(t, await kubelet.pods(1), [{ metadata: { uid: before?.metadata.uid } }]);
+  // That revision still has the values of the recovery.
+  await output('kubectl wait statefulset/phxqueue --for jsonpath={.status.readyReplicas}=1');
+  await t.throwsAsync(upgrade('image.tag=next'), { message: /--set recover=null/ });
+  await withJob('rollout', upgrade('recover=null'));
+  t.is(await replicas(), '1');
+});
+
 kubernetesTest('a node restores an encrypted folder once, and restarts without the identity', async (t, namespace) => {
   const { kubelet, output } = namespace;
   const identity = await generateIdentity();
