@@ -105,6 +105,18 @@ export class FollowerProcess {
     });
   }
 
+  /** Like `untilMarkAfter`, for the first mark. It waits for as long as the follower reports progress with its base. */
+  async untilFirstMark(): Promise<void> {
+    const copiedBytes = (): string | undefined => this.output.match(/"copying the base","bytes":\d+/g)?.at(-1);
+    for (let copied = copiedBytes(); ; copied = copiedBytes()) {
+      try {
+        return await this.untilMarkAfter(0);
+      } catch (error) {
+        if (!this.running || copiedBytes() === copied) throw error;
+      }
+    }
+  }
+
   #read(path: string): Promise<string | undefined> {
     return fetch(`http://${this.#address}${path}`, { signal: AbortSignal.timeout(SCRAPE_MS_MAX) })
       .then((response) => response.text())

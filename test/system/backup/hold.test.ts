@@ -239,6 +239,7 @@ test.serial(
 
     t.is((await request('DELETE', '/v1/relays/retired')).status, 204);
     await report('new', { state: 'caught_up', incarnation });
+    // The relay "shop" may still have a signal for the workflow.
     like(t, JSON.parse((await resume('--dry-run', '--force', '--json')).stdout), { status: 'held', workflow_count: 1 });
     t.true((await relays()).held);
     const resuming = resume('--json');
@@ -246,8 +247,8 @@ test.serial(
     like(t, JSON.parse((await resuming).stdout), {
       status: 'resumed',
       relays: [{ state: 'caught_up' }, { state: 'caught_up' }],
-      workflow_count: 1,
-      workflows: [{ queue: 'orders', group: 'default', id }],
+      workflow_count: 0,
+      waiting: [{ queue: 'orders', group: 'default', id }],
     });
 
     const other = await restore(t, file);

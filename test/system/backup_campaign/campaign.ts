@@ -69,7 +69,7 @@ export async function runCampaign(options: Options, folder: string, report: Repo
   const follower = await FollowerProcess.create({
     cluster,
     destination: bucket.url(PREFIX),
-    // At the default rate, a large base would outlast the wait for the first mark.
+    // At the default rate, a large base would take minutes.
     flags: ['--keep', options.keep, ...(options.backlog > 0 ? ['--rate', '128MiB'] : [])],
     env: { ...bucket.env(), ...from_file },
   });
@@ -109,6 +109,7 @@ class Campaign {
 
   async startFollower(): Promise<void> {
     this.#targets.follower.start();
+    await this.#targets.follower.untilFirstMark();
     await this.#untilNewMark();
   }
 

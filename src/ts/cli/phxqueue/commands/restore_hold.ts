@@ -83,7 +83,7 @@ async function waitAndResume(
       continue;
     }
     // The workflows begin to finish as soon as the restore hold ends.
-    const lists = await readLists(cluster);
+    const lists = await readLists(cluster, behind.length === 0);
     if (dryRun || (behind.length > 0 && !force)) return { status: 'held', relays, ...lists };
     try {
       await cluster.resume(incarnation, force && is_time_up);
@@ -95,10 +95,14 @@ async function waitAndResume(
   }
 }
 
-async function readLists(cluster: HeldCluster): Promise<Lists> {
-  const { count: workflow_count, workflows, waiting_count, waiting } = await cluster.workflows(false);
+/** `has_all_rows` means that every relay has caught up. Otherwise a missing signal may have woken any waiting workflow. */
+async function readLists(cluster: HeldCluster, has_all_rows: boolean): Promise<Lists> {
+  const { count, workflows, waiting_count, waiting } = await cluster.workflows(false);
   const others = await cluster.workflows(true);
-  return { workflow_count, workflows, waiting_count, waiting, message_count: others.count, messages: others.workflows };
+  const messages = { message_count: others.count, messages: others.workflows };
+  if (has_all_rows) return { workflow_count: count, workflows, waiting_count, waiting, ...messages };
+  const all = [...workflows, ...waiting].slice(0, RESTORED_WORKFLOWS_MAX);
+  return { ...EMPTY_LISTS, workflow_count: count + waiting_count, workflows: all, ...messages };
 }
 
 function printOutcome({ status, relays, ...lists }: Outcome, { dryRun, wait }: ResumeClusterOptions): void {
