@@ -259,6 +259,22 @@ test.serial('a sign-in with an offline token ends after 12 hours, which its hold
   }
 });
 
+test.serial('a person who adds offline_access to the URL also gets only 12 hours', async (t) => {
+  const setup = await startWithProvider(t);
+  const { api, provider } = setup;
+  const { url, verifier } = await start(api);
+  const signInOffline = async (): Promise<string> => {
+    const callback = await provider.visit(`${url.replace('scope=', 'scope=offline_access+')}&prompt=consent`, 'ada');
+    return (await finish(api, callback, verifier)).body.renewal.refresh_token;
+  };
+  const without_end = (await signInOffline()).split('~').at(-1) ?? '';
+  assertRefused(t, setup, await renew(api, without_end), 401, /ends after 12 hours/);
+
+  const renewed = await renew(api, await signInOffline());
+  await advanceClusterTime(api.gateway, 13 * HOUR_MS);
+  assertRefused(t, setup, await renew(api, renewed.body.renewal.refresh_token), 401, /ends after 12 hours/);
+});
+
 test.serial('a revoked refresh token renews nothing', async (t) => {
   for (const oidc_scopes of ['groups', 'groups,offline_access']) {
     const setup = await startWithProvider(t, {}, { oidc_scopes });

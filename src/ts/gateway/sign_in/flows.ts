@@ -136,6 +136,8 @@ export class Flows {
     const reply = await this.#ask('renew', ownSource(subject) ?? source, (client) =>
       this.#library.refreshTokenGrant(client, old.token),
     ).catch((error: unknown) => explainFailedRenewal(this.#library, error, old.token));
+    // The holder may have cut the end off.
+    if (grantsOffline(reply)) checkOfflineEnd(old, this.#oidc.now_ms());
     const tokens = await this.#tokensOf(reply, old);
     if (subject !== undefined && reply.claims()?.sub !== subject)
       throw new TokenRefusal('answer', 'the refresh token belongs to another person than the ID token');
@@ -165,7 +167,8 @@ export class Flows {
     }
     const token = await this.#oidc.bearerOf(id_token, access_token);
     if (next === undefined) return { token };
-    const first_end_ms = this.#is_offline ? Math.floor(this.#oidc.now_ms()) + OFFLINE_HOURS_MAX * 3_600_000 : undefined;
+    const is_offline = this.#is_offline || grantsOffline(reply);
+    const first_end_ms = is_offline ? Math.floor(this.#oidc.now_ms()) + OFFLINE_HOURS_MAX * 3_600_000 : undefined;
     const ends_at_ms = old?.ends_at_ms ?? first_end_ms;
     const refresh_token = encodeRefreshToken({ token: next, ends_at_ms }, readClientSecret(this.#oidc.settings));
     return { token, renewal: { refresh_token, expires_in_ms: Math.max(0, 1_000 * claims.exp - Date.now()) } };
@@ -288,6 +291,11 @@ async function fetchDeviceReply(...[url, options]: Parameters<CustomFetch>): Pro
         )
       : {};
   return 'verification_url' in reply ? Response.json({ verification_uri: reply.verification_url, ...reply }) : response;
+}
+
+/** A person can add the scope to the authorization URL, so the node's own scopes do not tell. */
+function grantsOffline({ scope = '' }: TokenReply): boolean {
+  return scope.split(' ').includes(OFFLINE);
 }
 
 function lacksOfflineScope(configuration: Configuration): boolean {
