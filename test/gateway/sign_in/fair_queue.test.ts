@@ -26,3 +26,14 @@ test('a call passes a full queue of calls from elsewhere, however many names the
   // A late timer serves a second's calls at once.
   t.true(count.served - served_before <= PROVIDER_CALLS_PER_S + 2);
 });
+
+test("a call keeps its place when a full queue refuses its neighbour's calls", async (t) => {
+  const queue = new FairQueue();
+  const flood = (source: string[], calls: number): void => {
+    for (let index = 0; index < calls; index += 1) queue.turn(source).catch(() => undefined);
+  };
+  flood(['earlier'], PROVIDER_CALLS_PER_S + 5);
+  const turns = [['person', 'ada'], ['anonymous']].map((source) => queue.turn(source).then(() => source));
+  flood(['person', 'flood'], WAITING_MAX);
+  t.deepEqual(await Promise.race(turns), ['person', 'ada']);
+});

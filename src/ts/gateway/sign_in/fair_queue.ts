@@ -39,7 +39,7 @@ export class FairQueue {
       add(this.#root, [...source, { resolve, reject }]);
       if (this.#root.size > WAITING_MAX) {
         const reason = 'this node has too many sign-ins from your address: try again, or use an API key';
-        remove(this.#root, largestChild).reject(new ApiError('rate_limited', reason));
+        remove(this.#root, 'evict').reject(new ApiError('rate_limited', reason));
       }
       if (this.#timer === undefined) this.#serve();
     });
@@ -47,7 +47,7 @@ export class FairQueue {
 
   #serve(): void {
     const { granted, wait_ms } = this.#bucket.take(this.#root.size, 60 * PROVIDER_CALLS_PER_S, performance.now());
-    for (let count = 0; count < granted; count += 1) remove(this.#root, nextChild).resolve();
+    for (let count = 0; count < granted; count += 1) remove(this.#root, 'serve').resolve();
     this.#timer = this.#root.size === 0 ? undefined : setTimeout(() => this.#serve(), wait_ms);
   }
 }
@@ -78,14 +78,14 @@ function add(branch: Branch, [name, ...rest]: readonly (string | Waiter)[]): voi
 
 type Child = [string | Waiter, Branch];
 
-/** Takes the waiter that `choose` leads to. Each branch on the way moves behind its siblings. */
-function remove(branch: Branch, choose: (children: Child[]) => Child): Waiter {
-  const [name, child] = choose([...branch.children]);
+/** Takes a waiter. A branch that is served moves behind its siblings. One that loses a call has had no turn, and stays. */
+function remove(branch: Branch, purpose: 'serve' | 'evict'): Waiter {
+  const [name, child] = (purpose === 'serve' ? nextChild : largestChild)([...branch.children]);
   branch.size -= 1;
-  branch.children.delete(name);
+  if (purpose === 'serve' || child.size === 1) branch.children.delete(name);
   if (typeof name !== 'string') return name;
   if (child.size > 1) branch.children.set(name, child);
-  return remove(child, choose);
+  return remove(child, purpose);
 }
 
 function nextChild(children: Child[]): Child {
