@@ -65,7 +65,8 @@ function hasOtherPurpose({ typ = 'JWT' }: ProtectedHeaderParameters, claims: JWT
   return ('scope' in claims || 'scp' in claims) && !('at_hash' in claims);
 }
 
-function checkAudience({ aud, azp }: JWTPayload, client_id: string): void {
+/** Throws TokenRefusal unless a token was issued to this client. */
+export function checkAudience({ aud, azp }: JWTPayload, client_id: string): void {
   const audiences = [aud].flat();
   const ours = `--oidc-client-id is ${quoted(client_id)}`;
   if (!audiences.includes(client_id)) {

@@ -8,7 +8,7 @@ import {
 } from 'jose';
 import type { Logger } from '../../../common/diagnostics/logger.js';
 import type { Environment } from '../../../common/time/environment.js';
-import { readAccount, readClaims } from './claims.js';
+import { checkAudience, readAccount, readClaims } from './claims.js';
 import { discover, type ProviderMetadata, type Published } from './discovery.js';
 import { Provider } from './provider.js';
 import type { OidcSettings } from './settings.js';
@@ -79,12 +79,15 @@ export class Oidc {
     return this.#environment.wall_ms();
   }
 
-  /** Returns the subject of a token that the provider has signed, whatever its age. That is no proof of any right. */
+  /** Returns the subject of a token that the provider has issued to this client, whatever its age. That proves no right. */
   async subjectOf(bearer: string): Promise<string | undefined> {
     const [token] = split(bearer);
     try {
       const { header, claims } = decode(token);
       if (typeof header.alg !== 'string' || !ALGORITHM.test(header.alg)) return undefined;
+      // Some providers sign the tokens of all their tenants and clients with the same keys.
+      if (claims.iss !== this.settings.issuer) return undefined;
+      checkAudience(claims, this.settings.client_id);
       const refusal = await signatureRefusal(token, header.alg, await this.#provider.current());
       return refusal === null ? claims.sub : undefined;
     } catch {
