@@ -79,14 +79,21 @@ export class StoredLogin {
     try {
       await changeLogins(async (logins) => {
         const login = this.#adopt(logins);
+        const updated = (): Login[] =>
+          logins.map((each) => (each === login ? { ...this.#tokens, urls: each.urls } : each));
+        // A full disk must show before the refresh token is used up.
+        if (needsRenewal(this.#tokens, refused)) await writeLogins(updated());
         this.#tokens = await renewTokens(this.#tokens, ask, refused);
-        return logins.map((each) => (each === login ? { ...this.#tokens, urls: each.urls } : each));
+        return updated();
       });
     } catch (error) {
       if (error instanceof PhxError || error instanceof PhxQueueError || systemCode(error) === undefined) throw error;
-      // A rotated refresh token would be lost, so the command keeps to the stored ID token while that works.
+      // A rotated refresh token would be lost, so the command keeps to its ID token while that works.
       const problem = `cannot renew your sign-in, because ${loginsFile()} cannot be written (${systemCode(error)})`;
-      const failure = new PhxQueueError('unauthorized', `${problem}: make its folder writable, or set XDG_CONFIG_HOME`);
+      const failure = new PhxQueueError(
+        'unauthorized',
+        `${problem}: make its folder writable, free some space, or set XDG_CONFIG_HOME`,
+      );
       this.#adopt(await readLogins());
       this.#tokens = await renewTokens(this.#tokens, () => Promise.reject(failure), refused);
     }
@@ -96,7 +103,8 @@ export class StoredLogin {
   #adopt(logins: readonly Login[]): Login | undefined {
     const found = loginFor(logins, this.#url_list);
     const login = found !== undefined && subjectOf(found) === subjectOf(this.#tokens) ? found : undefined;
-    this.#tokens = login ?? { token: this.token };
+    // The file is behind if the write after a renewal has failed.
+    if (login === undefined || !isBehind(login, this.#tokens)) this.#tokens = login ?? { token: this.token };
     return login;
   }
 }
@@ -115,6 +123,10 @@ export async function forgetLogins(url_list: string): Promise<Login[]> {
     return kept;
   });
   return forgotten;
+}
+
+function isBehind({ renewal: stored }: KeptTokens, { renewal: own }: KeptTokens): boolean {
+  return own !== undefined && own.began_ms === stored?.began_ms && stored.count < own.count;
 }
 
 function subjectOf({ token }: KeptTokens): unknown {
@@ -162,15 +174,19 @@ async function readLogins(): Promise<Login[]> {
 
 /** Commands take turns, so that each refresh token is used once, and none is overwritten by an older one. */
 async function changeLogins(change: (logins: Login[]) => Login[] | Promise<Login[]>): Promise<void> {
-  const path = loginsFile();
-  await mkdir(dirname(path), { recursive: true, mode: 0o700 });
-  const lock = await waitForLock(dirname(path));
+  const folder = dirname(loginsFile());
+  await mkdir(folder, { recursive: true, mode: 0o700 });
+  const lock = await waitForLock(folder);
   try {
-    const logins = await change(await readLogins());
-    await (logins.length === 0 ? rm(path, { force: true }) : writePrivateFile(path, `${JSON.stringify(logins)}\n`));
+    await writeLogins(await change(await readLogins()));
   } finally {
     await lock.release();
   }
+}
+
+function writeLogins(logins: readonly Login[]): Promise<void> {
+  const path = loginsFile();
+  return logins.length === 0 ? rm(path, { force: true }) : writePrivateFile(path, `${JSON.stringify(logins)}\n`);
 }
 
 async function waitForLock(folder: string): Promise<FolderLock> {
