@@ -4,10 +4,13 @@ import { includesRight, type Right } from '../common/queue_api/rights.js';
 import type { KeptRenewal, KeptTokens } from '../common/queue_api/sign_in.js';
 import type { Grant, Identity, Queue } from './api_types.js';
 import { noteClusterTime } from './change_stamp.js';
+import { RenewalCounts } from './renewal_counts.js';
 import { SharedState } from './shared_state.js';
 
 const STORAGE_NAME = 'phxqueue.api_key';
 const RENEWAL_STORAGE_NAME = 'phxqueue.renewal';
+
+const renewal_counts = new RenewalCounts(localStorage);
 
 /** `signed_out` has the reason if the server has refused the key or the sign-in. */
 export type Session =
@@ -38,17 +41,13 @@ export function storeTokens({ token, renewal }: KeptTokens): void {
   if (renewal === undefined) sessionStorage.removeItem(RENEWAL_STORAGE_NAME);
   else sessionStorage.setItem(RENEWAL_STORAGE_NAME, JSON.stringify(renewal));
   if (renewal !== undefined && renewal.count > 0 && !isOutdated(renewal)) {
-    localStorage.setItem(countName(renewal), String(renewal.count));
+    renewal_counts.set(renewal.began_ms, renewal.count, Date.now());
   }
 }
 
-/** Whether a copy of this tab has used the refresh token. All tabs share the count of renewals, which is no secret. */
+/** Whether a copy of this tab has used the refresh token. */
 export function isOutdated(renewal: KeptRenewal): boolean {
-  return Number(localStorage.getItem(countName(renewal))) > renewal.count;
-}
-
-function countName({ began_ms }: KeptRenewal): string {
-  return `${RENEWAL_STORAGE_NAME}.${began_ms}`;
+  return renewal_counts.get(renewal.began_ms) > renewal.count;
 }
 
 /** Starts a session. A key counts as a token without a renewal. Null keeps what is stored. */
@@ -61,7 +60,7 @@ export function signIn(identity: Identity, tokens: KeptTokens | null): void {
 /** Forgets the key or token, and shows the sign-in form. */
 export function signOut(reason?: string, lacks_role = false): void {
   const renewal = storedTokens()?.renewal;
-  if (renewal !== undefined && !isOutdated(renewal)) localStorage.removeItem(countName(renewal));
+  if (renewal !== undefined && !isOutdated(renewal)) renewal_counts.delete(renewal.began_ms);
   sessionStorage.removeItem(STORAGE_NAME);
   sessionStorage.removeItem(RENEWAL_STORAGE_NAME);
   session.set({ state: 'signed_out', lacks_role, ...(reason !== undefined && { reason }) });
