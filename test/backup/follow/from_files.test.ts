@@ -64,3 +64,35 @@ test('a deployment that is replaced while a base is due gets another id', async 
   await untilBases(2);
   t.is(clustersIn(destination), 2);
 });
+
+for (const [title, is_late] of [
+  ['together', false],
+  ['during the first base', true],
+] as const) {
+  test(`two followers that start ${title} give a deployment one id`, async (t) => {
+    const setup = { cluster: deployment({ is_busy: true }), destination: new MemoryDestination() };
+    let bases = 0;
+    const first = follow(t, setup);
+    setup.cluster.beforeBaseEnds = () => {
+      bases += 1;
+      return first.wait('both take a base', () => bases === 2);
+    };
+    if (is_late) await first.wait('the first takes a base', () => bases === 1);
+    const both = [first, follow(t, setup)];
+    for (const { untilBases } of both) await untilBases(1);
+    for (const { stop } of both) await stop();
+    t.deepEqual([setup.destination.series.length, clustersIn(setup.destination)], [2, 1]);
+    await t.notThrowsAsync(findMark(setup, {}));
+  });
+}
+
+test('two deployments with the same names get two ids, although their followers start together', async (t) => {
+  const destination = new MemoryDestination();
+  const both = ['staging', 'production'].map((value) => {
+    const cluster = deployment();
+    cluster.write(Buffer.from(value));
+    return follow(t, { cluster, destination });
+  });
+  for (const { untilBases } of both) await untilBases(1);
+  t.is(clustersIn(destination), 2);
+});

@@ -10,6 +10,9 @@ import { type Note, parseNote } from '../series/names.js';
 /** Below this feature level, the previous release must be able to restore every series, and it knows no origins. */
 export const CONTINUING_LEVEL_MIN = 9;
 
+/** The number of the point at which a series with a new cluster id has begun. No series can continue from it. */
+export const START_NUMBER = 0;
+
 const VERSION = 1;
 const CIPHER = 'aes-256-gcm';
 /** Each key seals one point, so the nonce need not vary. */
@@ -57,22 +60,23 @@ export interface Continuation {
 /** Returns the newest point of a series and its origins. An origin's follower may have outlasted the later one. */
 export function newestContinuation(last: Series, now: Mark, recipients: readonly string[]): Continuation | null {
   const found = [last, ...last.origins.map(({ series }) => series)].flatMap((series) => {
-    const point = series.missing === null ? lastResumePoint(series, now, recipients) : null;
-    return point === null ? [] : { series, point };
+    const point = lastPoint(series, now, recipients);
+    return point === null || point.number === START_NUMBER ? [] : { series, point };
   });
   const timeOf = ({ series, point }: Continuation): number => series.log[point.number - 1]?.times?.began_ms ?? 0;
   return found.sort((one, other) => timeOf(other) - timeOf(one))[0] ?? null;
 }
 
-/** Returns the last whole point of a series that is for these recipients, and for the stores of a current mark. */
-function lastResumePoint(series: Series, { groups }: Mark, recipients: readonly string[]): ResumePoint | null {
+/** Returns the last whole point of an intact series that is for these recipients, and for the stores of a current mark. */
+export function lastPoint(series: Series, { groups }: Mark, recipients: readonly string[]): ResumePoint | null {
+  if (series.missing !== null) return null;
   const { id } = series.name;
   const parts = new Map<number, string[]>();
   for (const object of series.listed) {
     const note = parseNote(id, object);
     if (note?.kind === 'resume') parts.set(note.number, [...(parts.get(note.number) ?? []), note.text]);
   }
-  for (const { number } of series.restorable_marks.toReversed()) {
+  for (const number of [START_NUMBER, ...series.marks.map((mark) => mark.number)].reverse()) {
     const texts = parts.get(number)?.sort();
     if (texts === undefined) continue;
     const sealed = Buffer.from(texts.map((text) => text.slice(PART_DIGITS)).join(''), 'base64url');

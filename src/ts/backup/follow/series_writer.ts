@@ -14,7 +14,8 @@ import type { Attempts } from './attempts.js';
 import { uploadBase } from './base_upload.js';
 import { newClusterIdOf, serveIdOf } from './cluster_id.js';
 import type { FOLLOW_LIMITS, FollowOptions } from './context.js';
-import { CONTINUING_LEVEL_MIN, type Continuation, notesOf } from './resume_point.js';
+import { CONTINUING_LEVEL_MIN, type Continuation, notesOf, START_NUMBER } from './resume_point.js';
+import { findClusterId } from './same_log.js';
 
 /** Options of {@link SeriesWriter}. */
 export interface WriterOptions extends FollowOptions {
@@ -85,7 +86,9 @@ export class SeriesWriter {
     try {
       // The pin begins here, and so before the base ends.
       const first = await this.#takeMark(continues ? new LogEnds(continues.point) : undefined);
-      this.id = newSeriesId(first.began_ms, await this.#clusterIdOf(first, predecessor));
+      const known_id = await this.#clusterIdOf(first, predecessor);
+      this.id = newSeriesId(first.began_ms, known_id ?? newClusterIdOf(first));
+      if (known_id === null && first.level >= CONTINUING_LEVEL_MIN) await this.#agreeOnClusterId(first);
       void this.#track(continues ? this.#continue(continues) : this.#writeBase(first));
       for (const task of this.#tasks) await task;
       await this.#storing;
@@ -123,20 +126,40 @@ export class SeriesWriter {
     return cannotContinue(missing?.error.message ?? 'objects of the series have been deleted');
   }
 
-  /** A continued series needs no proof here, because it stores no mark unless the log continues that of its origin. */
-  async #clusterIdOf(first: Mark, predecessor: SeriesWriter | undefined): Promise<string> {
+  /**
+   * Resolves to null if the id is unknown. A continued series needs no proof here, because it stores no mark unless the
+   * log continues that of its origin.
+   */
+  async #clusterIdOf(first: Mark, predecessor: SeriesWriter | undefined): Promise<string | null> {
     const { continues, limits } = this.#options;
     const { signal } = this.#ending;
     if (continues !== null) return continues.series.name.cluster;
-    if (predecessor === undefined || serveIdOf(first) !== null) return newClusterIdOf(first);
+    if (predecessor === undefined || serveIdOf(first) !== null) return serveIdOf(first);
     // The predecessor's next mark may be older than `first`, but the one after it shows that both have the same log.
     const proof = predecessor.#checked_marks + 2;
     while (predecessor.#checked_marks < proof) {
-      if (predecessor.#has_ended) return newClusterIdOf(first);
+      if (predecessor.#has_ended) return null;
       await pause(limits.mark_ms, signal);
       signal.throwIfAborted();
     }
-    return parseSeriesId(predecessor.id)?.cluster ?? newClusterIdOf(first);
+    return parseSeriesId(predecessor.id)?.cluster ?? null;
+  }
+
+  /** Followers that start together each store where the log ends, and the later one takes the id of the earlier one. */
+  async #agreeOnClusterId(first: Mark): Promise<void> {
+    const { destination, recipients, attempts, limits } = this.#options;
+    const { signal } = this.#ending;
+    const point = { number: START_NUMBER, level: first.level, value_bytes: 0, groups: first.groups };
+    const keys = notesOf(this.id, point, recipients).map(keyOfNote);
+    // These notes do not count as work, so wrong settings still end the follower at its first base.
+    for (const key of keys)
+      await attempts.repeat('destination', signal, () => destination.put(key, Buffer.of(), signal));
+    // The notes of an earlier follower may still be on their way.
+    await pause(limits.mark_ms, signal);
+    const cluster_id = await findClusterId(this.#options, this.id, first, signal);
+    if (cluster_id === null) return;
+    await attempts.repeat('destination', signal, () => destination.remove(keys, signal));
+    this.id = newSeriesId(first.began_ms, cluster_id);
   }
 
   /** Makes `run` wait for a task, whose failure ends the series. */

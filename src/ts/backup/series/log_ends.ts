@@ -52,14 +52,24 @@ export class LogEnds {
     end.instance += values.length;
   }
 
+  /** Whether every log ends at the second cut of a mark of the same stores. */
+  isAt({ groups }: Mark): boolean {
+    return groups.every((marked) => this.#endsAt(marked));
+  }
+
   /** Throws PhxError LOG_CORRUPT unless every log ends at a mark's second cut. */
   check(mark: Mark): void {
     if (!this.hasStoresOf(mark)) throw new PhxError('LOG_CORRUPT', 'the mark has other stores than the base');
-    for (const { id, group, second_cut } of mark.groups) {
-      const { instance, chain } = this.#endOf({ id, group });
-      if (instance === second_cut.instance && chain === second_cut.chain) continue;
+    for (const marked of mark.groups) {
+      if (this.#endsAt(marked)) continue;
+      const { id, group } = marked;
       throw new PhxError('LOG_CORRUPT', `the values of store ${id}, Paxos group ${group}, do not lead to the mark`);
     }
+  }
+
+  #endsAt({ id, group, second_cut }: MarkedGroup): boolean {
+    const { instance, chain } = this.#endOf({ id, group });
+    return instance === second_cut.instance && chain === second_cut.chain;
   }
 
   #endOf(group: GroupId): LogEnd {
