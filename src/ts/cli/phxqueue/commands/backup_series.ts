@@ -39,7 +39,7 @@ export function registerList(parent: Command): void {
 }
 
 async function list(name: string, flags: SeriesFlags): Promise<void> {
-  const { listSeries, listSeriesNames } = await import('../../../backup/series/listing.js');
+  const { listerOf, listSeriesNames } = await import('../../../backup/series/listing.js');
   const { gapsBetween } = await import('../../../backup/series/gaps.js');
   const of_clusters = new Map<string, Span[]>();
   const spans: { from: string; through: string; series: string; cluster: string; encrypted: boolean }[] = [];
@@ -48,9 +48,10 @@ async function list(name: string, flags: SeriesFlags): Promise<void> {
   await withArchive(name, flags, ({ destination }) =>
     withProgress(async (report) => {
       const names = await listSeriesNames(destination);
+      const listSeries = listerOf(destination);
       for (const [index, each] of names.entries()) {
         report(`listed ${index} of ${names.length} series`);
-        const series = await listSeries(destination, each);
+        const series = await listSeries(each);
         const about = { series: each.id, cluster: each.cluster, encrypted: series.base[0]?.is_encrypted === true };
         spans.push(...series.spans.map((span) => ({ ...timesOf(span), ...about })));
         of_clusters.set(each.cluster, [...(of_clusters.get(each.cluster) ?? []), ...series.spans]);
