@@ -6,6 +6,8 @@ export const UNDO_PREFIX = 'phxqueue:undo:';
 /** The fields of a status that concern undos, as the HTTP API returns them. */
 export interface UndoStatus {
   readonly outcome?: string | undefined;
+  readonly undoing?: boolean | undefined;
+  readonly abort_requested?: boolean | undefined;
   readonly undos_pending?: number | undefined;
   readonly pending_undos?: readonly string[] | undefined;
   readonly undone_steps?: readonly string[] | undefined;
@@ -27,11 +29,20 @@ export function skippedUndos({ outcome, undos_pending }: UndoStatus): boolean {
   return outcome === 'aborted' && Boolean(undos_pending);
 }
 
-/** Says whether a recorded step has been undone, can be, or never will be. */
-export function undoNoteOf(name: string, status: UndoStatus): 'undone' | 'undo pending' | 'undo skipped' | undefined {
+/** Whether a workflow has a reason to run its undos. */
+export function mustUndo({ undoing, abort_requested }: UndoStatus): boolean {
+  return undoing === true || abort_requested === true;
+}
+
+/** What has become of the undo of a step. */
+export type UndoNote = 'can be undone' | 'undo pending' | 'undone' | 'undo skipped';
+
+/** Says whether a recorded step can be undone, is about to be, has been, or never will be. */
+export function undoNoteOf(name: string, status: UndoStatus): UndoNote | undefined {
   if (status.undone_steps?.includes(name)) return 'undone';
   if (!status.pending_undos?.includes(name)) return undefined;
-  return skippedUndos(status) ? 'undo skipped' : 'undo pending';
+  if (skippedUndos(status)) return 'undo skipped';
+  return mustUndo(status) ? 'undo pending' : 'can be undone';
 }
 
 /** Lists the steps that an abort would undo. A listing has only their number. Returns undefined if there are none. */

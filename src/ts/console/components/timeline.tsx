@@ -6,9 +6,11 @@ import { OMISSION_TEXTS } from '../../common/text/result_text.js';
 import { describeStep, describeStepError, versionAdvice } from '../../common/text/step_text.js';
 import {
   describePendingUndos,
+  mustUndo,
   skippedUndos,
   stepTitle,
   stepUndoneBy,
+  type UndoNote,
   undoNoteOf,
 } from '../../common/text/undo_text.js';
 import { formatElapsed } from '../../common/time/duration.js';
@@ -106,7 +108,7 @@ function RecordedStep(props: {
       title={stepTitle(step.name)}
       detail={
         <>
-          <Time instant={step.at} /> · {text} {note && <UndoBadge note={note} status={status} />}
+          <Time instant={step.at} /> · {text} {note && <UndoBadge note={note} />}
         </>
       }
     >
@@ -119,16 +121,11 @@ function RecordedStep(props: {
   );
 }
 
-/** An undo is pending only once the workflow has a reason to run it. */
-function UndoBadge(props: { note: NonNullable<ReturnType<typeof undoNoteOf>>; status: MessageStatus }): JSX.Element {
-  const { note, status } = props;
+function UndoBadge({ note }: { note: UndoNote }): JSX.Element {
   if (note === 'undone') return <Badge tone="warning">Undone</Badge>;
   if (note === 'undo skipped') return <Badge tone="bad">Undo skipped</Badge>;
-  return mustUndo(status) ? <Badge tone="warning">Undo pending</Badge> : <Badge tone="neutral">Can be undone</Badge>;
-}
-
-function mustUndo({ undoing, abort_requested }: MessageStatus): boolean {
-  return undoing === true || abort_requested === true;
+  if (note === 'undo pending') return <Badge tone="warning">Undo pending</Badge>;
+  return <Badge tone="neutral">Can be undone</Badge>;
 }
 
 function isAborted({ state, outcome, abort_requested }: MessageStatus): boolean {

@@ -49,7 +49,7 @@ test.serial('the commands say what an abort undoes, what has been undone, and wh
     cli(`message show ${name} ${order.id}`),
     start(`message abort ${name} ${shipped.id}`).ended(),
   ]);
-  t.regex(before.stdout, /version +3\n +abort undoes +charge\n.*charge \(undo pending\): ran/s);
+  t.regex(before.stdout, /version +3\n +abort undoes +charge\n.*charge \(can be undone\): ran/s);
   like(t, too_late, { status: 1, stdout: 'default: too late\n' });
   t.regex(too_late.stderr, /has begun a final step/);
   t.is((await cli(`message abort ${name} ${order.id}`)).stdout, 'default: the workflow first undoes charge\n');
