@@ -114,7 +114,7 @@ const SDK_CYCLE = [
 /** Deterministic state machines, whose results depend only on their inputs. */
 const PURE = /^(?:paxos\/(?:core\/|bootstrap\/(?:machine|peer_memory|node_report)\.ts)|store\/named\/replicated\/)/;
 /** This file takes a hash function from `node:crypto`, which gives the same result on every replica. */
-const PURE_WITH_PACKAGE = 'store/named/replicated/leases/digests.ts';
+const PURE_WITH_PACKAGE = 'store/queue/digests.ts';
 const IMPURE =
   /\b(?:Date|Math\.random|performance|process|set(?:Timeout|Interval|Immediate)|queueMicrotask|Promise|async|await)\b/;
 
@@ -191,7 +191,7 @@ test('named and numbered queues import nothing of each other, and their shared c
 });
 
 test('only the replay of stored commands knows the feature levels below the lowest that serves', (t) => {
-  const importers = LOCAL_IMPORTS.filter(({ to }) => to === 'store/named/replicated/stored_levels.ts');
+  const importers = LOCAL_IMPORTS.filter(({ to }) => to === 'store/queue/stored_levels.ts');
   t.true(importers.length > 5, 'the imports were found');
   t.deepEqual(
     importers.filter(({ from }) => !/^store\/(?:named\/replicated|state)\//.test(from)),

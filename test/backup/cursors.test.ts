@@ -11,8 +11,8 @@ import { LeveledStateMachine } from '../../src/ts/paxos/features/levels.js';
 import { encode } from '../../src/ts/protocol/messages.js';
 import { type GroupImage, Rebuilder } from '../../src/ts/restore/rebuild.js';
 import { counterRaiser, newClusterId, serveTarget } from '../../src/ts/restore/target.js';
-import { encodeAdd, encodeCursors } from '../../src/ts/store/state/command.js';
-import { StoreStateMachine } from '../../src/ts/store/state/state_machine.js';
+import { encodeAdd, encodeCursors } from '../../src/ts/store/host/state/command.js';
+import { StoreStateMachine } from '../../src/ts/store/host/state/state_machine.js';
 import { queueItem } from '../support/items.js';
 import { like } from '../support/like.js';
 

@@ -2,7 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { parseMessageId, parseReceipt } from '../../src/ts/protocol/queues/ids.js';
 import { counterRaiser, newClusterId } from '../../src/ts/restore/target.js';
-import { StoreRenewal } from '../../src/ts/store/backup/renewal.js';
+import { StoreRenewal } from '../../src/ts/store/host/backup/renewal.js';
 import { like } from '../support/like.js';
 import { startVirtual } from '../support/virtual_store.js';
 

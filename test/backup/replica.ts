@@ -10,7 +10,7 @@ import type { Session } from '../../src/ts/protocol/backup.js';
 import { decodeJson, encodeJson } from '../../src/ts/protocol/member_list.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { BackupSessions, type BackupSource } from '../../src/ts/replica/backup_method.js';
-import { StoreStateMachine } from '../../src/ts/store/state/state_machine.js';
+import { StoreStateMachine } from '../../src/ts/store/host/state/state_machine.js';
 import { append, open, temporaryFolder } from '../wal/fixture.js';
 
 /** A replica with one Paxos group, whose state needs no entry. */

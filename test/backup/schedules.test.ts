@@ -1,9 +1,9 @@
 /** Schedules in a backup, and in a recovery whose log has a gap. */
 import test from 'ava';
 import type { Init, ScheduleCommand } from '../../src/ts/protocol/messages.js';
-import { AfterGapMachine } from '../../src/ts/store/backup/after_gap.js';
-import { StoreRenewal } from '../../src/ts/store/backup/renewal.js';
-import { TwoCutMachine } from '../../src/ts/store/backup/two_cuts.js';
+import { AfterGapMachine } from '../../src/ts/store/host/backup/after_gap.js';
+import { StoreRenewal } from '../../src/ts/store/host/backup/renewal.js';
+import { TwoCutMachine } from '../../src/ts/store/host/backup/two_cuts.js';
 import { COMMAND_OFFSET, refusalOf, START_MS, TestQueue } from '../store/named/replicated/leases/fixture.js';
 import { definitionOf } from '../store/named/schedules/fixture.js';
 import { like } from '../support/like.js';

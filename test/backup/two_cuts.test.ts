@@ -1,7 +1,7 @@
 /** Combines the two cuts of one Paxos group and renews the result, without any server. */
 import test from 'ava';
-import { StoreRenewal } from '../../src/ts/store/backup/renewal.js';
-import { TwoCutMachine } from '../../src/ts/store/backup/two_cuts.js';
+import { StoreRenewal } from '../../src/ts/store/host/backup/renewal.js';
+import { TwoCutMachine } from '../../src/ts/store/host/backup/two_cuts.js';
 import { ackWith, forwarded, waitingBodies } from '../store/named/forwarding/fixture.js';
 import {
   bodies,

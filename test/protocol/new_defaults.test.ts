@@ -4,7 +4,7 @@ import { parseAttributes, SQS_SETTINGS } from '../../src/ts/gateway/sqs/queue_at
 import type { QueueEntry, QueueSettings } from '../../src/ts/protocol/messages.js';
 import { oldDefaultsOf } from '../../src/ts/protocol/queues/new_defaults.js';
 import { DEFAULT_SETTINGS } from '../../src/ts/protocol/queues/settings.js';
-import { blankEntry } from '../../src/ts/store/named/master/catalog/directory.js';
+import { blankEntry } from '../../src/ts/store/cluster/catalog/master/directory.js';
 
 function olderQueue(settings: Partial<QueueSettings>): QueueEntry {
   return { ...blankEntry('orders'), queue_uid: 1, settings: { ...DEFAULT_SETTINGS, ...settings } };

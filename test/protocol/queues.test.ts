@@ -5,7 +5,7 @@ import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { isKnownReason, QueueError } from '../../src/ts/protocol/queues/errors.js';
 import { formatMessageId, formatReceipt, parseMessageId, parseReceipt } from '../../src/ts/protocol/queues/ids.js';
 import { checkSettings, fromPatch, toPatch } from '../../src/ts/protocol/queues/settings.js';
-import { blankEntry } from '../../src/ts/store/named/master/catalog/directory.js';
+import { blankEntry } from '../../src/ts/store/cluster/catalog/master/directory.js';
 import { like } from '../support/like.js';
 import { fc } from '../support/seeded.js';
 

@@ -2,7 +2,7 @@ import test from 'ava';
 import { runtimeReporter } from '../../src/ts/config/report.js';
 import { TOPIC_CONFIG } from '../../src/ts/config/schema.js';
 import { coreOptions as lockOptions } from '../../src/ts/lock/options.js';
-import { coreOptions as storeOptions } from '../../src/ts/store/config/paxos_options.js';
+import { coreOptions as storeOptions } from '../../src/ts/store/host/config/paxos_options.js';
 
 for (const [key, optionsOf] of [
   ['store_paxos_master_lease', storeOptions],

@@ -11,10 +11,10 @@ import { encodeLevelRecord, LeveledStateMachine } from '../../src/ts/paxos/featu
 import { encode } from '../../src/ts/protocol/messages.js';
 import { Rebuilder } from '../../src/ts/restore/rebuild.js';
 import { asOneOfSeveralStores, newClusterId, serveTarget } from '../../src/ts/restore/target.js';
-import { encodeCatalogCommand } from '../../src/ts/store/named/replicated/catalog/feature.js';
+import { encodeCatalogCommand } from '../../src/ts/store/cluster/catalog/state/feature.js';
+import { encodeAdd, encodeCursors, encodeRelease } from '../../src/ts/store/host/state/command.js';
+import { StoreStateMachine } from '../../src/ts/store/host/state/state_machine.js';
 import { encodeDelay } from '../../src/ts/store/numbered/delayed/command.js';
-import { encodeAdd, encodeCursors, encodeRelease } from '../../src/ts/store/state/command.js';
-import { StoreStateMachine } from '../../src/ts/store/state/state_machine.js';
 import { START_MS, TestQueue } from '../store/named/replicated/leases/fixture.js';
 import { queueItem } from '../support/items.js';
 

@@ -1,6 +1,6 @@
 import { WIRE_CURSOR_NONE as NO_CURSOR, UINT64_MAX } from '../../src/ts/protocol/limits.js';
 import { encode, type Init, type QItem } from '../../src/ts/protocol/messages.js';
-import type { StoreView } from '../../src/ts/store/config/store_view.js';
+import type { StoreView } from '../../src/ts/store/host/config/store_view.js';
 import { checkAddPortably } from '../../src/ts/store/numbered/add/add_check.js';
 import { ProposeGate } from '../../src/ts/store/shared/propose_gate.js';
 

@@ -15,8 +15,8 @@ import {
 } from '../../src/ts/paxos/state_transfer/messages.js';
 import { SnapshotReceiver, SnapshotSender } from '../../src/ts/paxos/state_transfer/transfer.js';
 import { entryOf, type RestoredGroup, recordOf, restoreGroup } from '../../src/ts/paxos/storage/records.js';
-import { encodeAdd, encodeCursors } from '../../src/ts/store/state/command.js';
-import { StoreStateMachine } from '../../src/ts/store/state/state_machine.js';
+import { encodeAdd, encodeCursors } from '../../src/ts/store/host/state/command.js';
+import { StoreStateMachine } from '../../src/ts/store/host/state/state_machine.js';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
 import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../paxos/bootstrap/initial_state.js';
 import { SHORT_POLL_MS, until } from '../support/waiting.js';

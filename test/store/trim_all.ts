@@ -1,5 +1,5 @@
+import type { StoreStateMachine } from '../../src/ts/store/host/state/state_machine.js';
 import { NO_HISTORY, retain } from '../../src/ts/store/numbered/retention/retention.js';
-import type { StoreStateMachine } from '../../src/ts/store/state/state_machine.js';
 
 /** Deletes every item that all consumer groups in `groupsOf` have acknowledged, and keeps no history. */
 export function trimAll(machine: StoreStateMachine, groupsOf: (queue_id: number) => readonly number[]): void {

@@ -7,7 +7,7 @@ import { SILENT_LOGGER } from '../../src/ts/common/diagnostics/logger.js';
 import { FEATURE_LEVEL_MAX } from '../../src/ts/common/queue_api/feature_levels.js';
 import { sleep } from '../../src/ts/common/time/environment.js';
 import { hasReason } from '../../src/ts/protocol/queues/errors.js';
-import { blankEntry } from '../../src/ts/store/named/master/catalog/directory.js';
+import { blankEntry } from '../../src/ts/store/cluster/catalog/master/directory.js';
 import type { OwnStore } from '../../src/ts/store_client/queues/connection/direct_calls.js';
 import { Reachability } from '../../src/ts/store_client/queues/connection/reachability.js';
 import { QueueClient } from '../../src/ts/store_client/queues/queue_client.js';

@@ -5,7 +5,7 @@ import type { BackupGroup, Manifest } from '../backup/format.js';
 import { BackupReader, type Progress, verifyBackup } from '../backup/reader.js';
 import { refuse } from '../serve/options.js';
 import { withoutAddedStores } from '../serve/store_changes.js';
-import type { GroupState } from '../store/state/group_state.js';
+import type { GroupState } from '../store/host/state/group_state.js';
 import { checkEmpty, type GroupImage, type Summary, writeNewFolder } from './new_folder.js';
 import { asOneOfSeveralStores, replicaSetOfIdentity, type Target } from './target.js';
 

@@ -1,7 +1,7 @@
 /** The file in which a restore lists the pushes and schedules that it has paused. No server reads it. */
 import { join } from 'node:path';
 import { writePrivateFile } from '../common/files/private_file.js';
-import type { NameInQueue, PausedList } from '../store/backup/pause.js';
+import type { NameInQueue, PausedList } from '../store/host/backup/pause.js';
 
 /** The name of the file in the new data folder. */
 export const PAUSED_FILE = 'paused.json';

@@ -5,9 +5,9 @@
 import type { PartitionAddress, QueueEntry } from '../protocol/messages.js';
 import { EntryState } from '../protocol/queues/methods.js';
 import { settingsOf } from '../protocol/queues/settings.js';
-import { CATALOG_GROUP } from '../store/named/replicated/catalog/feature.js';
+import { CATALOG_GROUP } from '../store/cluster/catalog/state/feature.js';
+import type { GroupState } from '../store/host/state/group_state.js';
 import { groupOfQueue } from '../store/shared/paxos_group.js';
-import type { GroupState } from '../store/state/group_state.js';
 
 /** A queue as its partitions describe it. */
 export interface FoundQueue {

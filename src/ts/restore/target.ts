@@ -15,8 +15,8 @@ import type { RpcService } from '../rpc/envelope.js';
 import type { DataFolder, NodeRecord } from '../serve/data_folder.js';
 import { refuse, settingsOf } from '../serve/options.js';
 import { GROUPS, identityOf } from '../serve/store_config.js';
-import { resolveReplica } from '../store/config/identity.js';
-import { END_MS, EPOCH_MS, raisedCounter } from '../store/named/replicated/counter_floor.js';
+import { END_MS, EPOCH_MS, raisedCounter } from '../store/features/restores/state/counter_floor.js';
+import { resolveReplica } from '../store/host/config/identity.js';
 
 const TIME_DIGITS = 12;
 

@@ -4,7 +4,7 @@ import { IS_WINDOWS } from '../common/platform.js';
 import { errorStack, PhxError, SettingsError } from '../errors.js';
 import type { ForegroundServer } from '../gateway/process/standalone.js';
 import { DUPLICATE_SIGNAL_MS } from '../ops/server_commands.js';
-import { machineMemoryBytes } from '../store/named/memory/limits.js';
+import { machineMemoryBytes } from '../store/host/memory/limits.js';
 import { consoleLogger } from './console_logger.js';
 import { guardMemory } from './process_memory.js';
 

@@ -10,7 +10,7 @@ import { type ClusterMap, isWorthSharing, memberListOf, replicaSetOf } from '../
 import type { MemberList } from '../protocol/member_list.js';
 import { CATALOG_STORE, findListedStore } from '../protocol/store_list.js';
 import type { RpcAddress, RpcClient } from '../rpc/client/client.js';
-import type { PartitionCatalog } from '../store/named/local_catalog.js';
+import type { PartitionCatalog } from '../store/cluster/catalog/local_catalog.js';
 import { type Embedding, startStore } from '../store/store.js';
 import type { OwnStore } from '../store_client/queues/connection/direct_calls.js';
 import { nativeAvailable } from '../wal/open.js';

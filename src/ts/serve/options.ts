@@ -19,7 +19,7 @@ import { checkAllowList } from '../gateway/push/address_filter.js';
 import { REPLICAS_MAX } from '../paxos/core/member_ids.js';
 import { canonicalNodeAddress } from '../protocol/member_list.js';
 import { isSiteName, SITE_RULE } from '../protocol/store_list.js';
-import { inFlightBytes, machineMemoryBytes } from '../store/named/memory/limits.js';
+import { inFlightBytes, machineMemoryBytes } from '../store/host/memory/limits.js';
 
 /** Options of `startNode`. An address is `host:port` or `[IPv6]:port`. */
 export interface NodeOptions extends ApiProtection, TlsChoices {

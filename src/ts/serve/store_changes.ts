@@ -19,7 +19,7 @@ import {
   WEIGHT_DEFAULT,
   WEIGHT_MAX,
 } from '../protocol/store_list.js';
-import type { StoreListChange } from '../store/named/replicated/catalog/store_list.js';
+import type { StoreListChange } from '../store/cluster/catalog/state/store_list.js';
 import { invalidAddress, refused } from './changes.js';
 
 /** The most queues that the refusal of a removal names. */

@@ -11,7 +11,7 @@ import { type ListedMember, type MemberList, SERVE_IDS } from '../protocol/membe
 import { findListedStore } from '../protocol/store_list.js';
 import type { RpcAddress } from '../rpc/client/client.js';
 import { RPC_LIMITS_DEFAULT } from '../rpc/limits.js';
-import type { ConfigSource } from '../store/config/configuration.js';
+import type { ConfigSource } from '../store/host/config/configuration.js';
 import { topologyOfMap } from '../store_client/operator/cluster_map.js';
 import { rpcAddressOf } from '../store_client/operator/member_list.js';
 import type { LocalCatalog } from '../store_client/queues/catalog/catalog_outage.js';

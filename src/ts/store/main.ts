@@ -7,7 +7,7 @@ import { protectApi } from '../gateway/auth/protect_api.js';
 import { checkKeysProtect } from '../gateway/process/exposure.js';
 import { type RunningServer, runServer, type ServerContext } from '../ops/lifecycle.js';
 import { SERVERS } from '../ops/server_commands.js';
-import { resolveReplica } from './config/identity.js';
+import { resolveReplica } from './host/config/identity.js';
 import { type Store, startStore } from './store.js';
 
 export { type Store, type StoreOptions, startStore } from './store.js';

@@ -3,7 +3,8 @@ import type { Registry } from 'prom-client';
 import { type Series, StreamedMetric } from '../ops/streamed_metric.js';
 import type { PaxosNode } from '../paxos/node.js';
 import { ReplicaMetrics } from '../replica/metrics.js';
-import type { StoreView } from './config/store_view.js';
+import type { StoreView } from './host/config/store_view.js';
+import type { QueueState, StoreStateMachine } from './host/state/state_machine.js';
 import { backlogs } from './numbered/get/backlogs.js';
 import type { CursorSync } from './numbered/get/cursor_sync.js';
 import type { LongPolls } from './numbered/get/long_polls.js';
@@ -11,7 +12,6 @@ import { observeReconciliation } from './numbered/reconciliation/metrics.js';
 import type { Reconciler } from './numbered/reconciliation/reconciler.js';
 import type { StrandedItems } from './numbered/retention/stranded_items.js';
 import { sentBySite } from './site_traffic.js';
-import type { QueueState, StoreStateMachine } from './state/state_machine.js';
 
 /** The components of a running store that are read at each scrape. */
 export interface MetricSources {

@@ -17,8 +17,9 @@ import {
 import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';
 import type { RpcCaller } from '../rpc/server/connection.js';
 import type { RpcAnswer } from '../rpc/server/server.js';
-import type { StoreView } from './config/store_view.js';
 import { store_events } from './events.js';
+import type { StoreView } from './host/config/store_view.js';
+import type { QueueState, StoreStateMachine } from './host/state/state_machine.js';
 import type { StoreMetrics } from './metrics.js';
 import { addItems } from './numbered/add/add.js';
 import type { AddChecker } from './numbered/add/add_check.js';
@@ -45,7 +46,6 @@ import { checkStore, type Refusal, refusal } from './shared/admission.js';
 import { cursorFromWire } from './shared/cursor.js';
 import type { ProposeGate } from './shared/propose_gate.js';
 import { storeTime } from './shared/store_time.js';
-import type { QueueState, StoreStateMachine } from './state/state_machine.js';
 
 /** Logged with a refusal whose cause an operator can fix. */
 const REFUSAL_HINTS: ReadonlyMap<RetCode, string> = new Map([

@@ -1,6 +1,6 @@
 import type { Replica } from '../paxos/replicated_log.js';
 import type { TransportStats } from '../paxos/transport/transport.js';
-import type { StoreView } from './config/store_view.js';
+import type { StoreView } from './host/config/store_view.js';
 
 /** The label for replicas without a configured site. */
 const NO_SITE = 'none';

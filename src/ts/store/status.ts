@@ -1,10 +1,10 @@
 /** The store's fields of the `/status` page, which `store_tool_main` also reads. */
 
-import type { StoreView } from './config/store_view.js';
+import type { StoreView } from './host/config/store_view.js';
+import type { QueueState, StoreStateMachine } from './host/state/state_machine.js';
 import type { CursorSync } from './numbered/get/cursor_sync.js';
 import type { StrandedItems } from './numbered/retention/stranded_items.js';
 import { CURSOR_NONE } from './shared/cursor.js';
-import type { QueueState, StoreStateMachine } from './state/state_machine.js';
 
 type Stranded = Pick<StrandedItems, 'backlogs' | 'count'>;
 

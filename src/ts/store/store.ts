@@ -15,18 +15,18 @@ import { type ProcessOptions, ReplicaServer, type Running } from '../replica/rep
 import { configStatus } from '../replica/status.js';
 import type { RpcMethod } from '../rpc/server/server.js';
 import type { OwnStore } from '../store_client/queues/connection/direct_calls.js';
-import { MembersService } from './admin/members.js';
-import { OperatorService } from './admin/operator_service.js';
-import { type OpenConfigSource, StoreConfiguration, watchedFiles } from './config/configuration.js';
-import { resolveReplica } from './config/identity.js';
-import { addBodyBytesMax, coreOptions } from './config/paxos_options.js';
+import { MembersService } from './host/admin/members.js';
+import { OperatorService } from './host/admin/operator_service.js';
+import { type OpenConfigSource, StoreConfiguration, watchedFiles } from './host/config/configuration.js';
+import { resolveReplica } from './host/config/identity.js';
+import { addBodyBytesMax, coreOptions } from './host/config/paxos_options.js';
+import { machineMemoryBytes } from './host/memory/limits.js';
+import { QueueService, SEND_BODY_BYTES_MAX } from './host/service.js';
+import { StoreStateMachine } from './host/state/state_machine.js';
 import { StoreMetrics } from './metrics.js';
-import { machineMemoryBytes } from './named/memory/limits.js';
-import { QueueService, SEND_BODY_BYTES_MAX } from './named/service.js';
 import { indexedItems, RetentionWatch } from './numbered/retention/retention_watch.js';
 import { StoreService } from './service.js';
 import { StoreServing } from './serving.js';
-import { StoreStateMachine } from './state/state_machine.js';
 
 /** The parts that a program supplies if it runs a store without configuration files. */
 export interface Embedding {

@@ -1,6 +1,6 @@
 import type { LimitStatus, LimitUsage } from '../protocol/queues/send_limits.js';
 import type { ReplicaMetrics } from '../replica/metrics.js';
-import type { QueueContext } from './named/context.js';
+import type { QueueContext } from './host/context.js';
 import { LimitRefusals } from './shared/limit_refusals.js';
 
 /** The status lists a limit from the usage on at which the alerts fire. */

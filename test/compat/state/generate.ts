@@ -8,7 +8,7 @@ import { mkdir, writeFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { gzipSync } from 'node:zlib';
-import type * as Machine from '../../../src/ts/store/state/state_machine.js';
+import type * as Machine from '../../../src/ts/store/host/state/state_machine.js';
 import type * as Simulation from '../../sim/queues/pairs/simulation.js';
 import type * as Worlds from '../../sim/queues/pairs/world.js';
 import type * as Fixture from '../../store/named/replicated/leases/fixture.js';
@@ -47,7 +47,7 @@ const [release = '', seeds = SEEDS] = process.argv.slice(2);
 assert.ok(release, 'usage: generate.js RELEASE_FOLDER [SEEDS]');
 const version = versionOf(release);
 const load = <Module>(path: string): Promise<Module> => import(pathToFileURL(resolve(release, 'dist', path)).href);
-const { StoreStateMachine } = await load<typeof Machine>('src/ts/store/state/state_machine.js');
+const { StoreStateMachine } = await load<typeof Machine>('src/ts/store/host/state/state_machine.js');
 // The releases up to 0.5.0 keep this simulator in test/sim_queues.
 const pairs = existsSync(resolve(release, 'test/sim_queues')) ? 'test/sim_queues/pairs' : 'test/sim/queues/pairs';
 const { simulate } = await load<typeof Simulation>(`${pairs}/simulation.js`);

@@ -1,7 +1,7 @@
 /** Produces a log with the commands of feature level 5 that the pair simulator never proposes. */
 import { encode } from '../../../src/ts/protocol/messages.js';
 import { AfterFailure, StepKind } from '../../../src/ts/protocol/queues/workflows.js';
-import { hashOf } from '../../../src/ts/store/named/master/workflows/names.js';
+import { hashOf } from '../../../src/ts/store/delivery/names.js';
 import type * as Fixture from '../../store/named/replicated/leases/fixture.js';
 import { valueOfCommands } from './recorded_logs.js';
 

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { UNREAD_SIGNALS_MAX } from '../../../src/ts/protocol/queues/limits.js';
 import { StrictOrder } from '../../../src/ts/protocol/queues/strict_order.js';
 import { AfterFailure, StepKind } from '../../../src/ts/protocol/queues/workflows.js';
-import { hashOf } from '../../../src/ts/store/named/master/workflows/names.js';
+import { hashOf } from '../../../src/ts/store/delivery/names.js';
 import type * as Fixture from '../../store/named/replicated/leases/fixture.js';
 import { entry } from './level_5_commands.js';
 import { valueOfCommands } from './recorded_logs.js';

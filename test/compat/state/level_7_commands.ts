@@ -1,7 +1,7 @@
 /** Produces a log for each effect that feature level 7 has within one partition. */
 import assert from 'node:assert/strict';
 import { SettleAction } from '../../../src/ts/protocol/queues/methods.js';
-import { digestOf } from '../../../src/ts/store/named/replicated/leases/digests.js';
+import { digestOf } from '../../../src/ts/store/queue/digests.js';
 import type * as Fixture from '../../store/named/replicated/leases/fixture.js';
 import { valueOfCommands } from './recorded_logs.js';
 

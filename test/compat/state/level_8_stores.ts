@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import type { ExecutionContext } from 'ava';
 import { Verdict } from '../../../src/ts/protocol/queues/verdicts.js';
-import type * as Pause from '../../../src/ts/store/backup/pause.js';
+import type * as Pause from '../../../src/ts/store/host/backup/pause.js';
 import type * as Restores from '../../store/named/restore/fixture.js';
 import { definitionOf } from '../../store/named/schedules/fixture.js';
 import type * as Sources from '../../store/named/sources/fixture.js';
@@ -97,7 +97,7 @@ export async function level8StoreLogs(load: <Module>(path: string) => Promise<Mo
   const { startUndos } = await load<typeof Undos>('test/store/named/workflows/undos/fixture.js');
   const { startOutbox } = await load<typeof Sources>('test/store/named/sources/fixture.js');
   const restores = await load<typeof Restores>('test/store/named/restore/fixture.js');
-  const { RestorePause } = await load<typeof Pause>('src/ts/store/backup/pause.js');
+  const { RestorePause } = await load<typeof Pause>('src/ts/store/host/backup/pause.js');
   // The fixtures need a test only to compare repeated replies, and for their last check of the stores.
   const checks: (() => void)[] = [];
   const teardown = (check: () => void): void => void checks.push(check);

@@ -5,9 +5,9 @@ import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
 import { batchValue } from '../../../src/ts/paxos/core/value.js';
 import { commandsIn } from '../../../src/ts/paxos/driver/recovery.js';
 import { decode, type SendResponse } from '../../../src/ts/protocol/messages.js';
-import type { LeaseGrant } from '../../../src/ts/store/named/replicated/leases/grant.js';
-import { CommandKind, decodeCommand } from '../../../src/ts/store/state/command.js';
-import type { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
+import { CommandKind, decodeCommand } from '../../../src/ts/store/host/state/command.js';
+import type { StoreStateMachine } from '../../../src/ts/store/host/state/state_machine.js';
+import type { LeaseGrant } from '../../../src/ts/store/queue/grant.js';
 import type { MemoryLog } from '../../support/memory_log.js';
 import { fixtureFolder } from '../names/releases.js';
 

@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
 import test from 'ava';
-import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
+import { StoreStateMachine } from '../../../src/ts/store/host/state/state_machine.js';
 import { IS_SOAK } from '../../support/tiers.js';
 import {
   applyValue,

@@ -1,6 +1,6 @@
 /** Actions that span several requests. With a duration of 0, each request takes one step in each partition. */
 import test from 'ava';
-import { STEP_MESSAGES_MAX } from '../../../src/ts/store/named/replicated/leases/limits.js';
+import { STEP_MESSAGES_MAX } from '../../../src/ts/store/queue/limits.js';
 import { like } from '../../support/like.js';
 import { until } from '../../support/waiting.js';
 import { type ApiReply, shareGateway } from '../fixture.js';

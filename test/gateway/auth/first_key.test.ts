@@ -21,7 +21,7 @@ import { lineLogger, SILENT_LOGGER } from '../../../src/ts/common/diagnostics/lo
 import { type FirstKeyContext, type KeyOptions, offerFirstKey } from '../../../src/ts/gateway/auth/first_key.js';
 import { protectApi } from '../../../src/ts/gateway/auth/protect_api.js';
 import { newSecret } from '../../../src/ts/protocol/queues/keys.js';
-import { REQUEST_FILE, requestAdminKey, serveKeyRequests } from '../../../src/ts/store/keys/key_recovery.js';
+import { REQUEST_FILE, requestAdminKey, serveKeyRequests } from '../../../src/ts/store/cluster/keys/key_recovery.js';
 import { temporaryFolder } from '../../config/files.js';
 import { STORE_ID, TOPIC_ID } from '../../store/requests.js';
 import { like } from '../../support/like.js';

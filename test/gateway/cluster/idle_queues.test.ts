@@ -2,7 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { Counts } from '../../../src/ts/gateway/cluster/counts.js';
 import { type ReplicaTotals, readTotals } from '../../../src/ts/gateway/cluster/totals_reader.js';
-import { historyQuotas } from '../../../src/ts/store/named/memory/history_quotas.js';
+import { historyQuotas } from '../../../src/ts/store/host/memory/history_quotas.js';
 import type { NewQueueSettings } from '../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { startMaster } from '../../store/named/master/fixture.js';
 import { TOPIC_ID } from '../../store/requests.js';

@@ -8,7 +8,7 @@ import { WebhookHeaders } from '../../../src/ts/gateway/push/webhook_request.js'
 import { complete } from '../../../src/ts/protocol/complete.js';
 import type { PushSettings } from '../../../src/ts/protocol/messages.js';
 import { ROTATION_MS as DAY_MS } from '../../../src/ts/protocol/queues/push.js';
-import { setPush } from '../../../src/ts/store/named/master/push/settings_change.js';
+import { setPush } from '../../../src/ts/store/features/push/master/settings_change.js';
 
 const secretOf = (letter: string): string => `whsec_${letter.repeat(32)}`;
 

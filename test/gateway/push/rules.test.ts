@@ -23,11 +23,11 @@ import {
 } from '../../../src/ts/protocol/queues/push.js';
 import { settingsOf } from '../../../src/ts/protocol/queues/settings.js';
 import { Connector } from '../../../src/ts/sdk/transport/connector.js';
-import { blankEntry } from '../../../src/ts/store/named/master/catalog/directory.js';
-import { checkRequestSize } from '../../../src/ts/store/named/master/methods/request_size.js';
-import { PushAssignments } from '../../../src/ts/store/named/master/push/assignments.js';
-import { setPush } from '../../../src/ts/store/named/master/push/settings_change.js';
-import { backoffMs } from '../../../src/ts/store/named/replicated/leases/settle.js';
+import { blankEntry } from '../../../src/ts/store/cluster/catalog/master/directory.js';
+import { checkRequestSize } from '../../../src/ts/store/delivery/request_size.js';
+import { PushAssignments } from '../../../src/ts/store/features/push/master/assignments.js';
+import { setPush } from '../../../src/ts/store/features/push/master/settings_change.js';
+import { backoffMs } from '../../../src/ts/store/queue/settle.js';
 import { like } from '../../support/like.js';
 
 const words = (text: string): string[] => text.trim().split(/\s+/);

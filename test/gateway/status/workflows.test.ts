@@ -7,7 +7,7 @@ import type { QueueTarget } from '../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import { RpcServer } from '../../../src/ts/rpc/server/server.js';
-import { QueueContext } from '../../../src/ts/store/named/context.js';
+import { QueueContext } from '../../../src/ts/store/host/context.js';
 import { like } from '../../support/like.js';
 import { checkReplies } from '../api/requests.js';
 import { addKeyedGateway, startStore } from '../auth/fixture.js';

@@ -14,7 +14,7 @@ import { membersValue } from '../../../src/ts/paxos/core/value.js';
 import { LocalGroups, type LocalGroupsOptions } from '../../../src/ts/paxos/driver/recovery.js';
 import { DamagedEntries } from '../../../src/ts/paxos/repair/entry_repair.js';
 import { type Gap, recordOf, restoreBelowGap } from '../../../src/ts/paxos/storage/records.js';
-import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
+import { StoreStateMachine } from '../../../src/ts/store/host/state/state_machine.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { like } from '../../support/like.js';
 import { append, folderInMemory, open } from '../../wal/fixture.js';

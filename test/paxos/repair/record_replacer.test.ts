@@ -15,7 +15,7 @@ import { LocalGroups } from '../../../src/ts/paxos/driver/recovery.js';
 import { RecordReplacer, type RecordReplacerOptions } from '../../../src/ts/paxos/repair/record_replacer.js';
 import { PROCESS_RUNTIME } from '../../../src/ts/paxos/runtime.js';
 import { entryOf, MARK_LEARNED, promisedIn, recordOf } from '../../../src/ts/paxos/storage/records.js';
-import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
+import { StoreStateMachine } from '../../../src/ts/store/host/state/state_machine.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { LogRepair } from '../../../src/ts/wal/repair/log_repair.js';
 import type { Replacement } from '../../../src/ts/wal/repair/scrubber.js';

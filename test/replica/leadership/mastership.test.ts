@@ -9,7 +9,7 @@ import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';
 import { findStore } from '../../../src/ts/config/server/own_address.js';
 import { LeaderBalancer } from '../../../src/ts/replica/leadership/balancer.js';
 import { type MastershipRules, mastershipRules } from '../../../src/ts/replica/leadership/preferred_leader.js';
-import { mastershipSettings } from '../../../src/ts/store/config/configuration.js';
+import { mastershipSettings } from '../../../src/ts/store/host/config/configuration.js';
 import { temporaryFolder, topicFile, topicFiles, writeFiles } from '../../config/files.js';
 
 interface Configured {

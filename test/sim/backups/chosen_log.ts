@@ -1,6 +1,6 @@
 /** What a Paxos group of the simulated cluster has really applied, and when. The rules compare each restore with it. */
 import type { Command } from '../../../src/ts/paxos/replicated_log.js';
-import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
+import { StoreStateMachine } from '../../../src/ts/store/host/state/state_machine.js';
 
 interface Entry {
   readonly commands: readonly Command[];

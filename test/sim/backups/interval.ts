@@ -3,10 +3,10 @@ import type { Mark, MarkedGroup } from '../../../src/ts/backup/mark.js';
 import { DedupMode } from '../../../src/ts/common/queue_api/message_fields.js';
 import type { Command } from '../../../src/ts/paxos/replicated_log.js';
 import { decode } from '../../../src/ts/protocol/messages.js';
-import { TwoCutMachine } from '../../../src/ts/store/backup/two_cuts.js';
-import type { Partition } from '../../../src/ts/store/named/replicated/leases/partition.js';
-import { CommandKind, decodeCommand } from '../../../src/ts/store/state/command.js';
-import type { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
+import { TwoCutMachine } from '../../../src/ts/store/host/backup/two_cuts.js';
+import { CommandKind, decodeCommand } from '../../../src/ts/store/host/state/command.js';
+import type { StoreStateMachine } from '../../../src/ts/store/host/state/state_machine.js';
+import type { Partition } from '../../../src/ts/store/queue/partition.js';
 import type { ChosenLog } from './chosen_log.js';
 
 /** An unfinished message of a consumer group, a dead letter, or a delayed message. */

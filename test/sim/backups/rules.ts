@@ -5,7 +5,7 @@ import type { QueueEntry } from '../../../src/ts/protocol/messages.js';
 import { EntryState } from '../../../src/ts/protocol/queues/methods.js';
 import { placementOf } from '../../../src/ts/protocol/queues/placement.js';
 import { CATALOG_STORE } from '../../../src/ts/protocol/store_list.js';
-import type { Partition } from '../../../src/ts/store/named/replicated/leases/partition.js';
+import type { Partition } from '../../../src/ts/store/queue/partition.js';
 import { itemChecksum } from '../../../src/ts/store/shared/item_checksum.js';
 import { groupOfQueue } from '../../../src/ts/store/shared/paxos_group.js';
 import type { ChosenLog } from './chosen_log.js';

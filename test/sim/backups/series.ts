@@ -7,9 +7,9 @@ import { LeveledStateMachine } from '../../../src/ts/paxos/features/levels.js';
 import { CATALOG_STORE } from '../../../src/ts/protocol/store_list.js';
 import { type GroupImage, Rebuilder } from '../../../src/ts/restore/rebuild.js';
 import { newClusterId } from '../../../src/ts/restore/target.js';
-import type { GroupState } from '../../../src/ts/store/state/group_state.js';
-import { encodeSnapshot } from '../../../src/ts/store/state/snapshot.js';
-import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
+import type { GroupState } from '../../../src/ts/store/host/state/group_state.js';
+import { encodeSnapshot } from '../../../src/ts/store/host/state/snapshot.js';
+import { StoreStateMachine } from '../../../src/ts/store/host/state/state_machine.js';
 
 const CLUSTER_ID = `${newClusterId(Date.UTC(2030, 0)).slice(0, -8)}00000000`;
 

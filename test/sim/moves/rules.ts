@@ -2,8 +2,8 @@
 import { hash } from 'node:crypto';
 import type { Command } from '../../../src/ts/paxos/replicated_log.js';
 import { decode } from '../../../src/ts/protocol/messages.js';
+import { CommandKind, decodeCommand } from '../../../src/ts/store/host/state/command.js';
 import { SectionWriter } from '../../../src/ts/store/shared/sections.js';
-import { CommandKind, decodeCommand } from '../../../src/ts/store/state/command.js';
 import type { Replica } from '../replica/replica.js';
 import type { World } from '../replica/world.js';
 

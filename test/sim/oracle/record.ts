@@ -5,7 +5,7 @@
 import { createHash, type Hash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
-import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
+import { StoreStateMachine } from '../../../src/ts/store/host/state/state_machine.js';
 import { applyValue, prepareMachine, type RecordedLog, STORED_LOGS } from '../../compat/state/recorded_logs.js';
 import { describeFailure, SIMULATORS, type SimulatorName } from '../simulators.js';
 

@@ -3,7 +3,7 @@
  * have seen with the leases inside the replicas, because the reply with a lease may be lost.
  */
 import { formatMessageId } from '../../../src/ts/protocol/queues/ids.js';
-import type { Partition } from '../../../src/ts/store/named/replicated/leases/partition.js';
+import type { Partition } from '../../../src/ts/store/queue/partition.js';
 import type { MessageStatus } from '../../../src/ts/store_client/queues/inspecting/message_pages.js';
 import type { Message, ReceivedMessage } from '../../../src/ts/store_client/queues/receiving/received_messages.js';
 import { type History, NEVER } from './history.js';

@@ -2,14 +2,15 @@
  * The rules on priorities and tenants. They concern messages that no client has seen, so they read a replica's state
  * after each command. They recompute what is eligible, and do not trust the scheduler's own lists.
  */
-import { type Delivery, DeliveryState } from '../../../src/ts/store/named/replicated/leases/delivery.js';
-import type { LeaseReply } from '../../../src/ts/store/named/replicated/leases/grant.js';
-import { priorityOf, tenantOf } from '../../../src/ts/store/named/replicated/leases/lanes/lane.js';
-import type { LaneGroup } from '../../../src/ts/store/named/replicated/leases/lanes/lane_group.js';
-import { leasesToYield } from '../../../src/ts/store/named/replicated/leases/lanes/yielding.js';
-import { TENANT_BURST_MS } from '../../../src/ts/store/named/replicated/leases/limits.js';
-import type { MessageRef } from '../../../src/ts/store/named/replicated/leases/message_ref.js';
-import type { Partition } from '../../../src/ts/store/named/replicated/leases/partition.js';
+
+import type { LeaseReply } from '../../../src/ts/store/queue/grant.js';
+import { priorityOf, tenantOf } from '../../../src/ts/store/queue/lanes/lane.js';
+import type { LaneGroup } from '../../../src/ts/store/queue/lanes/lane_group.js';
+import { leasesToYield } from '../../../src/ts/store/queue/lanes/yielding.js';
+import { TENANT_BURST_MS } from '../../../src/ts/store/queue/limits.js';
+import type { Partition } from '../../../src/ts/store/queue/partition.js';
+import { type Delivery, DeliveryState } from '../../../src/ts/store/queue/tables/delivery.js';
+import type { MessageRef } from '../../../src/ts/store/queue/tables/message_ref.js';
 import { type OpenMessage, openMessages } from '../../store/named/replicated/leases/lane_model.js';
 import type { History } from './history.js';
 

@@ -1,14 +1,14 @@
 /** Deliberate bugs in named queues. The simulator must catch each one, and must name the rule that it breaks. */
 import type { PlantedMutant } from '../../support/mutants.js';
 
-const BACKLOG = 'store/named/replicated/leases/lanes/backlog.js';
-const SCHEDULER = 'store/named/replicated/leases/lanes/scheduler.js';
-const OUTCOMES = 'store/named/replicated/leases/outcomes.js';
-const GROUP_CONTROL = 'store/named/replicated/leases/control/group_control.js';
-const LEASE_GROUP = 'store/named/replicated/leases/lease_group.js';
-const SETTLE = 'store/named/replicated/leases/settle.js';
+const BACKLOG = 'store/queue/lanes/backlog.js';
+const SCHEDULER = 'store/queue/lanes/scheduler.js';
+const OUTCOMES = 'store/queue/tables/outcomes.js';
+const GROUP_CONTROL = 'store/queue/aborts.js';
+const LEASE_GROUP = 'store/queue/lease_group.js';
+const SETTLE = 'store/queue/settle.js';
 const PAIRS_TEST = 'test/sim/queues/pairs/pairs.test.js';
-const RETURNS = 'store/named/replicated/leases/returns.js';
+const RETURNS = 'store/features/returns/state/returns.js';
 
 const AGREED_CLOCK = 'paxos/clocks/agreed_clock.js';
 
@@ -35,12 +35,12 @@ export const MUTANTS: readonly PlantedMutant[] = [
   {
     name: 'the catalog keeps no record of its changes',
     violation: /change applied twice:/,
-    changes: [{ file: 'store/named/replicated/catalog/feature.js', from: 'changes.add(change);', to: '' }],
+    changes: [{ file: 'store/cluster/catalog/state/feature.js', from: 'changes.add(change);', to: '' }],
   },
   {
     name: 'a partition keeps no record of a purge, replay, redrive or drop',
     violation: /change applied twice: \w+(Group|Messages)/,
-    changes: [{ file: 'store/named/replicated/changes/records.js', from: 'this.add(done);', to: '' }],
+    changes: [{ file: 'store/host/changes/records.js', from: 'this.add(done);', to: '' }],
   },
   {
     name: 'a dead letter frees its key despite strict_order',
@@ -83,7 +83,7 @@ export const MUTANTS: readonly PlantedMutant[] = [
     test_file: PAIRS_TEST,
     changes: [
       {
-        file: 'store/named/replicated/leases/lanes/replay.js',
+        file: 'store/queue/lanes/replay.js',
         from: 'group.redrives.reblockFrom(first, staying);',
         to: '',
       },
@@ -95,7 +95,7 @@ export const MUTANTS: readonly PlantedMutant[] = [
     test_file: 'test/store/named/replicated/leases/default_order.test.js',
     changes: [
       {
-        file: 'store/named/replicated/leases/dead_letters.js',
+        file: 'store/features/replays/state/dead_letters.js',
         from: 'group.redrives.reblockForRedrive(selected)',
         to: 'void 0',
       },
@@ -106,7 +106,7 @@ export const MUTANTS: readonly PlantedMutant[] = [
     violation: /lost message:/,
     changes: [
       {
-        file: 'store/named/replicated/leases/settle.js',
+        file: 'store/queue/settle.js',
         from: 'unsettled.setState(leased, DeliveryState.WAITING);',
         to: "group.settle(leased, 'acknowledged'); continue;",
       },
@@ -115,16 +115,14 @@ export const MUTANTS: readonly PlantedMutant[] = [
   {
     name: 'an extension does not move the deadline',
     violation: /two leases of a message:/,
-    changes: [
-      { file: 'store/named/replicated/leases/settle.js', from: 'now.clock_ms + lease_ms', to: 'delivery.due_ms' },
-    ],
+    changes: [{ file: 'store/queue/settle.js', from: 'now.clock_ms + lease_ms', to: 'delivery.due_ms' }],
   },
   {
     name: 'the clock of a new master is ahead, which ends the running leases',
     violation: /two leases of a message:/,
     changes: [
       {
-        file: 'store/named/context.js',
+        file: 'store/host/context.js',
         from: 'applied(this.state(paxos_group).clock_ms, stamped_by)',
         to: 'applied(this.state(paxos_group).clock_ms + 60_000, stamped_by)',
       },
@@ -152,7 +150,7 @@ export const MUTANTS: readonly PlantedMutant[] = [
           offerSuccessor(position) {`,
       },
       {
-        file: 'store/named/replicated/leases/lanes/taken_messages.js',
+        file: 'store/queue/lanes/taken_messages.js',
         from: "if (to === 'ready')",
         to: `const successor = to === 'backoff' ? this.#backlog.successorOf(delivery.ref.key_hash) : 0;
           if (successor !== 0) this.unblocked(successor);
@@ -196,7 +194,7 @@ export const MUTANTS: readonly PlantedMutant[] = [
     violation: /acknowledged message returned:/,
     changes: [
       {
-        file: 'store/named/replicated/leases/settle.js',
+        file: 'store/queue/settle.js',
         from: 'if (!isAcknowledgeable(delivery)',
         to: 'if (delivery.state !== DeliveryState.IN_FLIGHT) return true; if (!isAcknowledgeable(delivery)',
       },
@@ -207,31 +205,29 @@ export const MUTANTS: readonly PlantedMutant[] = [
     violation: /dedup_id (stored twice|forgotten early):/,
     changes: [
       {
-        file: 'store/named/replicated/leases/append.js',
+        file: 'store/host/partitions/append.js',
         from: 'dedup.find(digest, wall_ms - settings.dedup_window_ms) ??',
         to: '',
       },
-      { file: 'store/named/replicated/leases/append.js', from: 'judgeOnce(partition, message, wall_ms) ??', to: '' },
+      { file: 'store/host/partitions/append.js', from: 'judgeOnce(partition, message, wall_ms) ??', to: '' },
     ],
   },
   {
     name: "a partition ignores the producer's sequence numbers",
     violation: /retried send stored twice:/,
-    changes: [{ file: 'store/named/replicated/leases/append.js', from: 'cursorOf?.(sequence)', to: 'undefined' }],
+    changes: [{ file: 'store/host/partitions/append.js', from: 'cursorOf?.(sequence)', to: 'undefined' }],
   },
   {
     name: 'a dead-letter queue forgets what its sources have forwarded',
     violation: /dead letter stored twice:/,
-    changes: [
-      { file: 'store/named/replicated/leases/append.js', from: 'partition.sources.get(send.source)', to: 'undefined' },
-    ],
+    changes: [{ file: 'store/host/partitions/append.js', from: 'partition.sources.get(send.source)', to: 'undefined' }],
   },
   {
     name: 'the forwarder removes waiting sends that were not in its batch',
     violation: /send of an ack lost:/,
     changes: [
       {
-        file: 'store/named/replicated/forwarding/waiting_sends.js',
+        file: 'store/features/forwarding/state/waiting_sends.js',
         from: 'refs.removeBefore(number + 1)',
         to: 'refs.clear()',
       },
@@ -242,7 +238,7 @@ export const MUTANTS: readonly PlantedMutant[] = [
     violation: /send of an ack stored twice:/,
     changes: [
       {
-        file: 'store/named/replicated/leases/append.js',
+        file: 'store/host/partitions/append.js',
         from: 'partition.sources.get(send.source)',
         to: "(send.source.endsWith('/0') ? undefined : partition.sources.get(send.source))",
       },
@@ -253,12 +249,12 @@ export const MUTANTS: readonly PlantedMutant[] = [
     violation: /send without its ack:/,
     changes: [
       {
-        file: 'store/named/master/forwarding/waiting_send_methods.js',
+        file: 'store/features/forwarding/master/waiting_send_methods.js',
         from: 'isOpen(index) && has_space',
         to: 'has_space',
       },
       {
-        file: 'store/named/replicated/leases/settle.js',
+        file: 'store/queue/settle.js',
         from: 'return group.leases.endingOf(lease) === action;',
         to: 'return group.leases.endingOf(lease) === action || (admitAck?.(index, undefined), false);',
       },
@@ -267,16 +263,14 @@ export const MUTANTS: readonly PlantedMutant[] = [
   {
     name: 'a receipt of an earlier delivery settles a later one',
     violation: /stale receipt accepted:/,
-    changes: [
-      { file: 'store/named/replicated/leases/settle.js', from: 'delivery?.lease !== lease', to: '!delivery?.lease' },
-    ],
+    changes: [{ file: 'store/queue/settle.js', from: 'delivery?.lease !== lease', to: '!delivery?.lease' }],
   },
   {
     name: 'a message survives the expiry of its last lease',
     violation: /too many attempts:/,
     changes: [
       {
-        file: 'store/named/replicated/leases/settle.js',
+        file: 'store/queue/settle.js',
         from: 'else if (isExhausted(group, leased))',
         to: 'else if (false)',
       },
@@ -287,7 +281,7 @@ export const MUTANTS: readonly PlantedMutant[] = [
     violation: /has a different snapshot/,
     changes: [
       {
-        file: 'store/named/replicated/leases/unsettled.js',
+        file: 'store/queue/tables/unsettled.js',
         from: 'for (const row of this.#rows.decode(reader))',
         to: 'for (const row of this.#rows.decode(reader)) if ((new Delivery(this.#rows, row).first_received_ms = 0) === 0)',
       },
@@ -298,7 +292,7 @@ export const MUTANTS: readonly PlantedMutant[] = [
     violation: /false outcome:/,
     changes: [
       {
-        file: 'store/named/replicated/leases/status.js',
+        file: 'store/features/results/state/status.js',
         from: 'bulk[outcome].has(first.position)',
         to: 'bulk[outcome].has(0)',
       },
@@ -324,7 +318,7 @@ export const MUTANTS: readonly PlantedMutant[] = [
     violation: /returned twice:/,
     changes: [
       {
-        file: 'store/named/replicated/leases/append.js',
+        file: 'store/host/partitions/append.js',
         from: 'partition.sources.get(send.source)',
         to: '(send.returned ? undefined : partition.sources.get(send.source))',
       },
@@ -345,7 +339,7 @@ export const MUTANTS: readonly PlantedMutant[] = [
     violation: /run sent twice:/,
     changes: [
       {
-        file: 'store/named/master/schedules/run_sender.js',
+        file: 'store/features/schedules/master/run_sender.js',
         from: 'await this.#send(partition, schedule, command);',
         to: `await this.#send(partition, schedule, { ...command, next_ms: due_ms, run: { ...run, missed: 0 } });
           await this.#context.apply(targetOf(partition), 'schedule', { ...command, run: { due_ms, missed } });`,
@@ -357,13 +351,13 @@ export const MUTANTS: readonly PlantedMutant[] = [
     violation: /a second copy of a step has no effect/,
     test_file: 'test/store/named/schedules/runs.test.js',
     changes: [
-      { file: 'store/named/replicated/schedules/apply.js', from: 'run.due_ms !== schedule.next_ms', to: 'false' },
+      { file: 'store/features/schedules/state/apply.js', from: 'run.due_ms !== schedule.next_ms', to: 'false' },
     ],
   },
   {
     name: 'a run that a full queue refuses is not counted',
     violation: /runs not accounted for:/,
-    changes: [{ file: 'store/named/master/schedules/run_sender.js', from: 'missed + 1', to: 'missed' }],
+    changes: [{ file: 'store/features/schedules/master/run_sender.js', from: 'missed + 1', to: 'missed' }],
   },
   {
     name: 'an aborted message is retried after a nack or an expiry',
@@ -373,16 +367,14 @@ export const MUTANTS: readonly PlantedMutant[] = [
   {
     name: 'the late ack of an aborted message is answered, but its sends are dropped',
     violation: /ack lost:/,
-    changes: [
-      { file: 'store/named/replicated/leases/settle.js', from: 'admitAck?.(index, undefined) === false', to: 'false' },
-    ],
+    changes: [{ file: 'store/queue/settle.js', from: 'admitAck?.(index, undefined) === false', to: 'false' }],
   },
   {
     name: 'a replacement ends the new message together with the old one',
     violation: /update never ran:/,
     changes: [
       {
-        file: 'store/named/replicated/leases/append.js',
+        file: 'store/host/partitions/append.js',
         from: 'replaced.push(earlier.id);',
         to: 'replaced.push(earlier.id, id);',
       },
@@ -393,7 +385,7 @@ export const MUTANTS: readonly PlantedMutant[] = [
     violation: /(?<!tenant )concurrency exceeded:/,
     changes: [
       {
-        file: 'store/named/replicated/leases/lanes/lane_group.js',
+        file: 'store/queue/lanes/lane_group.js',
         from: 'group_id) - this.unsettled.taken_slots',
         to: 'group_id) + 1 - this.unsettled.taken_slots',
       },
@@ -404,7 +396,7 @@ export const MUTANTS: readonly PlantedMutant[] = [
     violation: /limit exceeded:|a delivery stays within the credit/,
     changes: [
       {
-        file: 'store/named/master/subscriptions/subscription.js',
+        file: 'store/delivery/subscriptions/subscription.js',
         from: 'this.#limit - this.#delivered',
         to: 'this.#limit',
       },
@@ -415,7 +407,7 @@ export const MUTANTS: readonly PlantedMutant[] = [
     violation: /abandoned lease:/,
     changes: [
       {
-        file: 'store/named/master/subscriptions/pending_leases.js',
+        file: 'store/delivery/subscriptions/pending_leases.js',
         from: '!is_known || grants.length === 0',
         to: 'true',
       },

@@ -4,11 +4,11 @@
  */
 import { nextRequestId } from '../../../src/ts/common/stream/stream_parts.js';
 import type { Init, LeaseCommand, QueueTarget } from '../../../src/ts/protocol/messages.js';
-import type { CommandTarget } from '../../../src/ts/store/named/context.js';
-import type { Recipient } from '../../../src/ts/store/named/master/subscriptions/subscription.js';
-import type { NamedQueues } from '../../../src/ts/store/named/named_queues.js';
-import { digestOf, digestText } from '../../../src/ts/store/named/replicated/leases/digests.js';
-import type { LeaseGrant } from '../../../src/ts/store/named/replicated/leases/grant.js';
+import type { Recipient } from '../../../src/ts/store/delivery/subscriptions/subscription.js';
+import type { CommandTarget } from '../../../src/ts/store/host/context.js';
+import type { NamedQueues } from '../../../src/ts/store/host/named_queues.js';
+import { digestOf, digestText } from '../../../src/ts/store/queue/digests.js';
+import type { LeaseGrant } from '../../../src/ts/store/queue/grant.js';
 import { LostDeliveriesError } from '../../../src/ts/store_client/queues/connection/direct_calls.js';
 import type { World } from '../replica/world.js';
 

@@ -2,9 +2,9 @@
 import { createHash } from 'node:crypto';
 import type { Command } from '../../../src/ts/paxos/replicated_log.js';
 import { decode } from '../../../src/ts/protocol/messages.js';
-import { CATALOG_GROUP } from '../../../src/ts/store/named/replicated/catalog/feature.js';
-import { PARTITION_FORMAT } from '../../../src/ts/store/named/replicated/leases/command.js';
-import { TableId } from '../../../src/ts/store/named/replicated/leases/message_table.js';
+import { CATALOG_GROUP } from '../../../src/ts/store/cluster/catalog/state/feature.js';
+import { PARTITION_FORMAT } from '../../../src/ts/store/queue/command.js';
+import { TableId } from '../../../src/ts/store/queue/tables/message_table.js';
 import { Violation } from '../replica/checker.js';
 import type { Replica } from '../replica/replica.js';
 import type { World } from '../replica/world.js';

@@ -5,7 +5,7 @@
  */
 import type { QueueSettings } from '../../../src/ts/protocol/messages.js';
 import { StrictOrder } from '../../../src/ts/protocol/queues/strict_order.js';
-import type { Partition } from '../../../src/ts/store/named/replicated/leases/partition.js';
+import type { Partition } from '../../../src/ts/store/queue/partition.js';
 import {
   type Delivery,
   describe,

@@ -3,7 +3,7 @@ import { NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
 import { commandsOf, originOf } from '../../../src/ts/paxos/core/value.js';
 import { decodeLevelRecord } from '../../../src/ts/paxos/features/levels.js';
 import type { Command } from '../../../src/ts/paxos/replicated_log.js';
-import { CommandKind, decodeCommand } from '../../../src/ts/store/state/command.js';
+import { CommandKind, decodeCommand } from '../../../src/ts/store/host/state/command.js';
 
 /** Thrown when an invariant is broken. */
 export class Violation extends Error {

@@ -15,7 +15,7 @@ import type { Command, StateMachine } from '../../../src/ts/paxos/replicated_log
 import type { Runtime } from '../../../src/ts/paxos/runtime.js';
 import { entryOf, MARK_LEARNED, type StoredEntry } from '../../../src/ts/paxos/storage/records.js';
 import type { PeerMessage } from '../../../src/ts/paxos/transport/codec.js';
-import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
+import { StoreStateMachine } from '../../../src/ts/store/host/state/state_machine.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { openPortable } from '../../../src/ts/wal/portable.js';
 import { LogRepair } from '../../../src/ts/wal/repair/log_repair.js';

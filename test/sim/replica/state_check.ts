@@ -1,7 +1,7 @@
 /** Invariants of the store's state machine: cursors are unique, and all replicas reach the same state. */
 import { createHash } from 'node:crypto';
+import type { StoreStateMachine } from '../../../src/ts/store/host/state/state_machine.js';
 import type { AddResult } from '../../../src/ts/store/numbered/add/apply_add.js';
-import type { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import { entriesAfter } from '../../store/index_entries.js';
 import { Violation } from './checker.js';
 

@@ -1,7 +1,7 @@
 /** The client load of the simulator. */
 import { PhxError } from '../../../src/ts/errors.js';
+import { encodeAdd, encodeCursors } from '../../../src/ts/store/host/state/command.js';
 import type { AddResult } from '../../../src/ts/store/numbered/add/apply_add.js';
-import { encodeAdd, encodeCursors } from '../../../src/ts/store/state/command.js';
 import type { Nemesis } from './nemesis.js';
 import type { Replica } from './replica.js';
 import type { Application, Counts } from './scenario.js';

@@ -5,7 +5,7 @@ import test, { type ExecutionContext } from 'ava';
 import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';
 import { scanItem } from '../../../src/ts/protocol/add_request.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
-import { ConfiguredView } from '../../../src/ts/store/config/configured_view.js';
+import { ConfiguredView } from '../../../src/ts/store/host/config/configured_view.js';
 import { TOPIC_ID, testItem } from '../requests.js';
 
 const OWN_ADDRESS = { ip: '127.0.0.1', port: 5200 };

@@ -2,7 +2,7 @@ import test from 'ava';
 import { runtimeReporter } from '../../../src/ts/config/report.js';
 import { ITEMS_BYTES_MAX, TOPIC_CONFIG, type Topic } from '../../../src/ts/config/schema.js';
 import { DEFAULT_CORE_OPTIONS } from '../../../src/ts/paxos/core/types.js';
-import { addBodyBytesMax, checkpointOptions, coreOptions } from '../../../src/ts/store/config/paxos_options.js';
+import { addBodyBytesMax, checkpointOptions, coreOptions } from '../../../src/ts/store/host/config/paxos_options.js';
 import { like } from '../../support/like.js';
 
 function topicOf(keys: Readonly<Record<string, number>>): Topic {

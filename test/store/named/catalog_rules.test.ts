@@ -8,9 +8,9 @@ import {
   putGroup,
   QUEUES_MAX,
   TOTAL_PARTITIONS_MAX,
-} from '../../../src/ts/store/named/master/catalog/changes.js';
-import { blankEntry, Directory } from '../../../src/ts/store/named/master/catalog/directory.js';
-import { Catalog } from '../../../src/ts/store/named/replicated/catalog/state.js';
+} from '../../../src/ts/store/cluster/catalog/master/changes.js';
+import { blankEntry, Directory } from '../../../src/ts/store/cluster/catalog/master/directory.js';
+import { Catalog } from '../../../src/ts/store/cluster/catalog/state/state.js';
 import { like } from '../../support/like.js';
 
 const storesOf = (...scales: number[]) => scales.map((scale, at) => ({ store_id: at + 1, addrs: [], scale }));

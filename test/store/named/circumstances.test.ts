@@ -8,7 +8,7 @@ import { ignoreFailure, PhxError } from '../../../src/ts/errors.js';
 import { QueueError } from '../../../src/ts/protocol/queues/errors.js';
 import { type QueueMethod, SettleAction } from '../../../src/ts/protocol/queues/methods.js';
 import { SingleCaller } from '../../../src/ts/rpc/server/direct_caller.js';
-import { targetOf } from '../../../src/ts/store/named/context.js';
+import { targetOf } from '../../../src/ts/store/host/context.js';
 import { VirtualCluster, type VirtualStore } from '../../support/virtual_store.js';
 import { callService } from './master/fixture.js';
 import { prepareRequests } from './raw_requests.js';

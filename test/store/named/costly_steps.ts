@@ -1,4 +1,4 @@
-import { StepBudget } from '../../../src/ts/store/named/replicated/leases/step_budget.js';
+import { StepBudget } from '../../../src/ts/store/queue/step_budget.js';
 
 /**
  * Runs `work` while each step of a command costs `factor` times as much, so that a purge of a few messages takes several

@@ -6,7 +6,7 @@ import { decode, encode } from '../../../src/ts/protocol/messages.js';
 import { parseMessageId } from '../../../src/ts/protocol/queues/ids.js';
 import { LISTED_STATES, OUTCOMES } from '../../../src/ts/protocol/queues/methods.js';
 import { StrictOrder } from '../../../src/ts/protocol/queues/strict_order.js';
-import { NamedQueues } from '../../../src/ts/store/named/named_queues.js';
+import { NamedQueues } from '../../../src/ts/store/host/named_queues.js';
 import type { ListOptions } from '../../../src/ts/store_client/queues/inspecting/message_pages.js';
 import { Random } from '../../support/random.js';
 import { SEED } from '../../support/seeded.js';

@@ -1,6 +1,6 @@
 /** The queues of store 2 while store 1, which has the catalog, is down. */
 import test, { type ExecutionContext } from 'ava';
-import { PartitionCatalog } from '../../../src/ts/store/named/local_catalog.js';
+import { PartitionCatalog } from '../../../src/ts/store/cluster/catalog/local_catalog.js';
 import { message, receiptsOf, sendAll } from './fixture.js';
 import { startMoves } from './moves/fixture.js';
 import { assertRefused } from './shared_store.js';

@@ -2,7 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { Registry } from 'prom-client';
 import { ReplicaMetrics } from '../../../src/ts/replica/metrics.js';
-import { observeNamedQueues } from '../../../src/ts/store/named/metrics.js';
+import { observeNamedQueues } from '../../../src/ts/store/host/metrics/metrics.js';
 import { like } from '../../support/like.js';
 import { startVirtual, type VirtualStore } from '../../support/virtual_store.js';
 import { message, receiptsOf, sendAll } from './fixture.js';

@@ -1,8 +1,8 @@
 /** The push settings in the catalog, on a store in virtual time. Nothing here connects to a URL. */
 import { inspect } from 'node:util';
 import test from 'ava';
-import { CATALOG_GROUP } from '../../../src/ts/store/named/replicated/catalog/feature.js';
-import { Catalog } from '../../../src/ts/store/named/replicated/catalog/state.js';
+import { CATALOG_GROUP } from '../../../src/ts/store/cluster/catalog/state/feature.js';
+import { Catalog } from '../../../src/ts/store/cluster/catalog/state/state.js';
 import { like } from '../../support/like.js';
 import { credentials, PUSH, SECRET, start } from './push_setup.js';
 

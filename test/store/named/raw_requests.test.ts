@@ -6,7 +6,7 @@ import { QUEUE_METHODS, type QueueMethod } from '../../../src/ts/protocol/queues
 import { RetCode, retCodeName, TransportResult } from '../../../src/ts/protocol/ret_code.js';
 import type { RpcReply } from '../../../src/ts/rpc/client/call.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
-import { SEND_BODY_BYTES_MAX } from '../../../src/ts/store/named/service.js';
+import { SEND_BODY_BYTES_MAX } from '../../../src/ts/store/host/service.js';
 import { like } from '../../support/like.js';
 import { fc } from '../../support/seeded.js';
 import { IS_SOAK } from '../../support/tiers.js';

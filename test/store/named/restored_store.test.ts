@@ -1,6 +1,6 @@
 /** One store goes back to a backup, while the others keep what they have got since. */
 import test, { type ExecutionContext } from 'ava';
-import { RestorePause } from '../../../src/ts/store/backup/pause.js';
+import { RestorePause } from '../../../src/ts/store/host/backup/pause.js';
 import { like } from '../../support/like.js';
 import { bodiesOf, receiptsOf } from './fixture.js';
 import { startMoves } from './moves/fixture.js';

@@ -1,5 +1,5 @@
 /** Finds leaks in indexes that an object does not expose. */
-import { NumberMap } from '../../../src/ts/store/named/replicated/leases/collections/number_map.js';
+import { NumberMap } from '../../../src/ts/store/queue/collections/number_map.js';
 
 /** Runs synchronous code, and returns the number of entries that are left in the maps to which it has written. */
 export function entriesLeftBy(run: () => void): number {

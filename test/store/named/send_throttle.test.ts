@@ -4,7 +4,7 @@ import { hasReason } from '../../../src/ts/protocol/queues/errors.js';
 import { formatMessageId } from '../../../src/ts/protocol/queues/ids.js';
 import { DEFAULT_PRIORITY } from '../../../src/ts/protocol/queues/limits.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
-import { SEND_WORK_MAX, SendThrottle, workOf } from '../../../src/ts/store/named/master/methods/send_throttle.js';
+import { SEND_WORK_MAX, SendThrottle, workOf } from '../../../src/ts/store/delivery/send_throttle.js';
 import { holdSends, startVirtual } from '../../support/virtual_store.js';
 import { TOPIC_ID } from '../requests.js';
 import { message, sendAll } from './fixture.js';

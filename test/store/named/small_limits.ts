@@ -1,7 +1,7 @@
 /** Tiny limits for the simulators, so that a few messages cross every boundary, and the checks that a master keeps them. */
 import type { Init, PartitionCommand } from '../../../src/ts/protocol/messages.js';
-import { MASTER_LIMITS, type MasterLimits } from '../../../src/ts/store/named/master/limits.js';
-import type { NamedQueues } from '../../../src/ts/store/named/named_queues.js';
+import { MASTER_LIMITS, type MasterLimits } from '../../../src/ts/store/host/limits.js';
+import type { NamedQueues } from '../../../src/ts/store/host/named_queues.js';
 import { Random } from '../../support/random.js';
 
 /** A limit on a size is this many times larger than one on a count. It is about the size of a small record. */

@@ -1,9 +1,9 @@
 /** Setting the time back, on a store in virtual time whose clock was a year ahead. */
 import { mock } from 'node:test';
 import test, { type ExecutionContext } from 'ava';
-import { clockReport } from '../../../src/ts/store/named/clock_report.js';
-import { END_PRECISION_MS } from '../../../src/ts/store/named/replicated/leases/limits.js';
-import { hasFutureTimes } from '../../../src/ts/store/named/replicated/time/future_times.js';
+import { clockReport } from '../../../src/ts/store/features/time/master/clock_report.js';
+import { hasFutureTimes } from '../../../src/ts/store/features/time/state/future_times.js';
+import { END_PRECISION_MS } from '../../../src/ts/store/queue/limits.js';
 import { GroupSequences, SEQUENCE_LIMITS } from '../../../src/ts/store/shared/producer_sequences.js';
 import type { NewQueueSettings } from '../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { holdSends, startVirtual } from '../../support/virtual_store.js';

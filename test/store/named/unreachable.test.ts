@@ -3,7 +3,7 @@ import test, { type ExecutionContext } from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
 import { decode } from '../../../src/ts/protocol/messages.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
-import { Workers } from '../../../src/ts/store/named/master/methods/workers.js';
+import { Workers } from '../../../src/ts/store/delivery/workers.js';
 import { QueueClient } from '../../../src/ts/store_client/queues/queue_client.js';
 import { like } from '../../support/like.js';
 import { STORE_ID, TOPIC_ID } from '../requests.js';

@@ -1,8 +1,8 @@
 import test, { type ExecutionContext } from 'ava';
 import { BATCH_MESSAGES_MAX, GROUPS_MAX } from '../../../src/ts/common/queue_api/api_limits.js';
-import { plainWork, SEND_WORK_MAX } from '../../../src/ts/store/named/master/methods/send_throttle.js';
+import { plainWork, SEND_WORK_MAX } from '../../../src/ts/store/delivery/send_throttle.js';
+import { encodeCursors } from '../../../src/ts/store/host/state/command.js';
 import { NO_HISTORY, retain } from '../../../src/ts/store/numbered/retention/retention.js';
-import { encodeCursors } from '../../../src/ts/store/state/command.js';
 import { like } from '../../support/like.js';
 import { holdSends, startVirtual } from '../../support/virtual_store.js';
 import { bodiesOf } from '../named/fixture.js';

@@ -1,9 +1,9 @@
 /** Tests the deduplication state from feature level 3, at which each queue has a quota of the limits. */
 import test from 'ava';
 import { encode } from '../../../src/ts/protocol/messages.js';
+import { encodeAdd } from '../../../src/ts/store/host/state/command.js';
 import type { AddResult } from '../../../src/ts/store/numbered/add/apply_add.js';
 import { GroupSequences, SEQUENCE_LIMITS } from '../../../src/ts/store/shared/producer_sequences.js';
-import { encodeAdd } from '../../../src/ts/store/state/command.js';
 import { queueItem } from '../../support/items.js';
 import { like } from '../../support/like.js';
 import { Random } from '../../support/random.js';

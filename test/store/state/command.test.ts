@@ -1,7 +1,7 @@
 import test from 'ava';
+import { CommandKind, decodeCommand, encodeAdd, encodeCursors } from '../../../src/ts/store/host/state/command.js';
 import { encodeAudit } from '../../../src/ts/store/numbered/reconciliation/command.js';
 import { encodeReplay } from '../../../src/ts/store/numbered/replay/command.js';
-import { CommandKind, decodeCommand, encodeAdd, encodeCursors } from '../../../src/ts/store/state/command.js';
 import { like } from '../../support/like.js';
 
 test('encodes an ADD without copying the request body', (t) => {

@@ -5,9 +5,9 @@
 
 import test from 'ava';
 import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/queue_api/feature_levels.js';
-import { CommandKind } from '../../../src/ts/store/state/command.js';
-import { FEATURES } from '../../../src/ts/store/state/features.js';
-import { GroupState } from '../../../src/ts/store/state/group_state.js';
+import { CommandKind } from '../../../src/ts/store/host/state/command.js';
+import { FEATURES } from '../../../src/ts/store/host/state/features.js';
+import { GroupState } from '../../../src/ts/store/host/state/group_state.js';
 
 const features = Object.values(FEATURES);
 

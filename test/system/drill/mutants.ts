@@ -8,7 +8,7 @@ interface DrillMutant extends Mutant {
   readonly seed: number;
 }
 
-const UNHANDLED = 'store/named/replicated/leases/control/unhandled.js';
+const UNHANDLED = 'store/features/workflows/state/unhandled.js';
 
 /** The bugs in the server, in the Node.js SDK and in the schema of PostgreSQL. */
 export const MUTANTS: readonly DrillMutant[] = [
@@ -16,7 +16,7 @@ export const MUTANTS: readonly DrillMutant[] = [
     name: 'a child that is sent again gets new keys',
     changes: [
       {
-        file: 'store/named/master/identities.js',
+        file: 'store/features/identities/master/identities.js',
         from: 'return childId(queue, message.parent.stable_id);',
         to: "return '';",
       },
@@ -34,7 +34,7 @@ export const MUTANTS: readonly DrillMutant[] = [
     name: "a schedule's run has no identity",
     changes: [
       {
-        file: 'store/named/master/schedules/run_sender.js',
+        file: 'store/features/schedules/master/run_sender.js',
         from: 'command.run.due_ms !== 0 && getsStableKey',
         to: 'false && getsStableKey',
       },
@@ -76,7 +76,7 @@ export const MUTANTS: readonly DrillMutant[] = [
     name: 'backup resume does not list an order that was placed after the backup',
     changes: [
       {
-        file: 'store/named/master/restore/restored_workflows.js',
+        file: 'store/features/restores/master/restored_workflows.js',
         from: 'if (!partition.settings.stable_keys)',
         to: 'if (true)',
       },
@@ -88,7 +88,7 @@ export const MUTANTS: readonly DrillMutant[] = [
     name: 'an abort does not reach a purged message',
     changes: [
       {
-        file: 'store/named/replicated/leases/control/abort.js',
+        file: 'store/features/aborts/state/abort.js',
         from: 'leftUnhandled(partition, group, id)',
         to: 'false',
       },
@@ -110,7 +110,7 @@ export const MUTANTS: readonly DrillMutant[] = [
   },
   {
     name: 'a replay with only_purged is an ordinary one',
-    changes: [{ file: 'store/named/replicated/leases/feature.js', from: 'if (replay.only_purged)', to: 'if (false)' }],
+    changes: [{ file: 'store/host/partitions/feature.js', from: 'if (replay.only_purged)', to: 'if (false)' }],
     violation: /^Order finished-before-purge.*\n {2}repeated: charge$/m,
     seed: 14,
   },

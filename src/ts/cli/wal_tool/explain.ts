@@ -10,8 +10,8 @@ import { decodeLevelRecord } from '../../paxos/features/levels.js';
 import { entryOf, stateOf } from '../../paxos/storage/records.js';
 import { scanAddRequest, scanItem } from '../../protocol/add_request.js';
 import { decode } from '../../protocol/messages.js';
+import { CommandKind, commandError, decodeCommand } from '../../store/host/state/command.js';
 import type { DeliveryMark } from '../../store/numbered/reconciliation/consumer_ledger.js';
-import { CommandKind, commandError, decodeCommand } from '../../store/state/command.js';
 
 /**
  * Decodes the body of an entry record (an accepted Paxos value) or a state record (an acceptor's promise, or the

@@ -1,7 +1,7 @@
 /**
  * The features that a cluster gains when its feature level rises above `FEATURE_LEVEL_MIN`. Code asks for a feature by its
  * name, and never compares levels itself. A released feature keeps its level for ever, because replicas replay old commands
- * with it. store/named/replicated/stored_levels.ts has the rules of the lower levels.
+ * with it. store/queue/stored_levels.ts has the rules of the lower levels.
  */
 
 /** The highest feature level that this release supports. docs/reference/compatibility.md lists the levels. */

@@ -1,6 +1,6 @@
 /**
  * Finds the feature that a request needs, from the `needs` of its method in `QUEUE_METHODS`. A master asks before it calls
- * a handler (store/named/service.ts), and a client before it sends a request
+ * a handler (store/host/service.ts), and a client before it sends a request
  * (store_client/queues/connection/connection.ts).
  */
 import { type FeatureUse, levelOf, useOf } from '../../common/queue_api/feature_levels.js';

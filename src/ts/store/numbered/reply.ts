@@ -14,7 +14,7 @@ import { PhxError } from '../../errors.js';
 import { type CursorRun, encode, type Init, type PartAnswer, type Session } from '../../protocol/messages.js';
 import { RetCode, TransportResult } from '../../protocol/ret_code.js';
 import type { RpcAnswer } from '../../rpc/server/server.js';
-import type { StoreAddress } from '../config/store_view.js';
+import type { StoreAddress } from '../host/config/store_view.js';
 import { CURSOR_NONE, cursorToWire } from '../shared/cursor.js';
 import { copyBytes } from './queue/copy_bytes.js';
 import type { CursorPair } from './queue/cursors.js';

@@ -1,11 +1,11 @@
 import { isCorruption } from '../../errors.js';
 import { decode, type Init, type QItem, type QueueMessage, type SentMessage } from '../../protocol/messages.js';
 import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../protocol/queues/limits.js';
-import { type CommandTarget, type QueueContext, targetOf } from '../named/context.js';
-import { BackgroundTasks } from '../named/master/background/background.js';
-import { NO_CONFLICT_REASON, prepare, proposeSend } from '../named/master/methods/send.js';
-import type { Partition } from '../named/replicated/leases/partition.js';
+import { NO_CONFLICT_REASON, prepare, proposeSend } from '../delivery/send.js';
+import { type CommandTarget, type QueueContext, targetOf } from '../host/context.js';
+import { BackgroundTasks } from '../host/upkeep/background.js';
 import type { IndexEntry, QueueIndex } from '../numbered/queue/queue_index.js';
+import type { Partition } from '../queue/partition.js';
 
 /**
  * Feeds the lease groups of pubs. The master copies each new item of a pub's queue into that queue's partition, where

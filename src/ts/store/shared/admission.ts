@@ -1,7 +1,7 @@
 /** Checks that a request is addressed to this store. */
 import { RetCode } from '../../protocol/ret_code.js';
 import { type Refusal, refusal } from '../../replica/leadership/mastership.js';
-import type { StoreView } from '../config/store_view.js';
+import type { StoreView } from '../host/config/store_view.js';
 
 export { checkMaster, type Refusal, refusal } from '../../replica/leadership/mastership.js';
 

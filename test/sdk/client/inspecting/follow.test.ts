@@ -1,7 +1,7 @@
 /** Following the status of a message, and serving it as events. */
 import test, { type ExecutionContext } from 'ava';
 import { type GroupStatus, type Message, toEventStream } from '../../../../src/ts/index.js';
-import { OutcomeWaits } from '../../../../src/ts/store/named/master/results/outcome_waits.js';
+import { OutcomeWaits } from '../../../../src/ts/store/features/results/master/outcome_waits.js';
 import { like } from '../../../support/like.js';
 import { nodeInProcess } from '../../../support/node.js';
 import { assertEventually } from '../../../support/waiting.js';

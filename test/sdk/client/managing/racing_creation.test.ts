@@ -1,8 +1,8 @@
 /** A change of a queue that arrives while the queue is being created. */
 import { mock } from 'node:test';
 import test from 'ava';
-import { CatalogMaster } from '../../../../src/ts/store/named/master/background/catalog_master.js';
-import { CatalogWriter } from '../../../../src/ts/store/named/master/catalog/writer.js';
+import { CatalogMaster } from '../../../../src/ts/store/cluster/catalog/master/catalog_master.js';
+import { CatalogWriter } from '../../../../src/ts/store/cluster/catalog/master/writer.js';
 import { QueueConnection } from '../../../../src/ts/store_client/queues/connection/connection.js';
 import { nodeInProcess } from '../../../support/node.js';
 import { gate, newName, open } from '../fixture.js';

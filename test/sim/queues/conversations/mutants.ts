@@ -10,7 +10,7 @@ export const SIGNAL_LOST_IN_MOVE: PlantedMutant = {
   violation: /signal skipped:/,
   changes: [
     {
-      file: 'store/named/replicated/moves/moved_state.js',
+      file: 'store/cluster/moves/state/moved_state.js',
       from: 'partitions.add(partition);',
       to: `for (const { journals } of partition.control?.workflows ? [partition.control.workflows] : [])
           for (const journal of [...journals.by_group.values()].flatMap((table) => [...table.range(0)]))

@@ -1,5 +1,5 @@
 /** After a hold, its partition leases nothing of that tenant or group, until the hold's end or a resume. */
-import { statusesOf } from '../../../../src/ts/store/named/replicated/leases/status.js';
+import { statusesOf } from '../../../../src/ts/store/features/results/state/status.js';
 import type { Reporter } from '../workflows/rules.js';
 import { type Change, describe, type Row } from './view.js';
 

@@ -1,8 +1,8 @@
 /** A copy of what a partition has. The rules compare the copies before and after each command. */
 import type { GroupEntry, PartitionCommand } from '../../../../src/ts/protocol/messages.js';
-import type { Times } from '../../../../src/ts/store/named/replicated/leases/command.js';
-import type { MessageRef } from '../../../../src/ts/store/named/replicated/leases/message_ref.js';
-import type { Partition } from '../../../../src/ts/store/named/replicated/leases/partition.js';
+import type { Times } from '../../../../src/ts/store/queue/command.js';
+import type { Partition } from '../../../../src/ts/store/queue/partition.js';
+import type { MessageRef } from '../../../../src/ts/store/queue/tables/message_ref.js';
 
 /** What a sender has given to a message. The rules read it from the body, and use none of the store's hashes. */
 export interface Content {

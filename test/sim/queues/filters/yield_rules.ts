@@ -1,6 +1,6 @@
 /** A message that has been postponed repeatedly gets no lease too early while its tenant has others that could get one. */
-import { tenantOf } from '../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
-import { YIELD_LEASES_MIN } from '../../../../src/ts/store/named/replicated/leases/lanes/yielding.js';
+import { tenantOf } from '../../../../src/ts/store/queue/lanes/lane.js';
+import { YIELD_LEASES_MIN } from '../../../../src/ts/store/queue/lanes/yielding.js';
 import type { Reporter } from '../workflows/rules.js';
 import type { Change } from './view.js';
 

@@ -1,6 +1,6 @@
 /** The end of a run: all work must finish, the schedules must go on, and then no state may be left. */
-import { partitionStats } from '../../../../src/ts/store/named/master/methods/stats.js';
-import type { Partition } from '../../../../src/ts/store/named/replicated/leases/partition.js';
+import { partitionStats } from '../../../../src/ts/store/delivery/admin/stats.js';
+import type { Partition } from '../../../../src/ts/store/queue/partition.js';
 import { checkAllArrived, publicId } from './rules/forwarding.js';
 import { checkOrphans } from './rules/workflows.js';
 import { restart, resume } from './stores.js';

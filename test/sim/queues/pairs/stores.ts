@@ -3,10 +3,10 @@
 import { FEATURE_LEVEL_MAX } from '../../../../src/ts/common/queue_api/feature_levels.js';
 import { sleep } from '../../../../src/ts/common/time/environment.js';
 import { commandsIn } from '../../../../src/ts/paxos/driver/recovery.js';
-import { StoreRenewal } from '../../../../src/ts/store/backup/renewal.js';
-import { RestoreMarker } from '../../../../src/ts/store/backup/restore_marker.js';
-import { TwoCutMachine } from '../../../../src/ts/store/backup/two_cuts.js';
-import type { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
+import { StoreRenewal } from '../../../../src/ts/store/host/backup/renewal.js';
+import { RestoreMarker } from '../../../../src/ts/store/host/backup/restore_marker.js';
+import { TwoCutMachine } from '../../../../src/ts/store/host/backup/two_cuts.js';
+import type { StoreStateMachine } from '../../../../src/ts/store/host/state/state_machine.js';
 import type { VirtualStore } from '../../../support/virtual_store.js';
 import type { Cuts } from './facts.js';
 import { noteCleared, noteEnd } from './rules/workflows.js';

@@ -1,17 +1,17 @@
 /** A copy of what a partition says about its messages. The rules compare the copies before and after each command. */
 
 import type { QueueMessage } from '../../../../src/ts/protocol/messages.js';
-import { hasLostHistory, isLostLetter } from '../../../../src/ts/store/named/replicated/leases/control/lost_history.js';
-import type { LeaseGroup } from '../../../../src/ts/store/named/replicated/leases/lease_group.js';
-import type { MessageRef } from '../../../../src/ts/store/named/replicated/leases/message_ref.js';
-import type { Partition } from '../../../../src/ts/store/named/replicated/leases/partition.js';
-import { renewalOf } from '../../../../src/ts/store/named/replicated/leases/replays/new_keys.js';
+import { renewalOf } from '../../../../src/ts/store/features/identities/state/new_keys.js';
 import {
   type MessageStatus,
   statusOf,
   statusOfDeadLetter,
-} from '../../../../src/ts/store/named/replicated/leases/status.js';
-import type { Entry, Signal } from '../../../../src/ts/store/named/replicated/workflows/journal_rows.js';
+} from '../../../../src/ts/store/features/results/state/status.js';
+import type { Entry, Signal } from '../../../../src/ts/store/features/workflows/state/journal_rows.js';
+import type { LeaseGroup } from '../../../../src/ts/store/queue/lease_group.js';
+import { hasLostHistory, isLostLetter } from '../../../../src/ts/store/queue/lost_history.js';
+import type { Partition } from '../../../../src/ts/store/queue/partition.js';
+import type { MessageRef } from '../../../../src/ts/store/queue/tables/message_ref.js';
 
 /** A message as it was stored. Its label tells it from all others, except from a repetition of its send. */
 export interface Content extends QueueMessage {

@@ -4,8 +4,8 @@ import { FEATURE_LEVEL_MAX, FEATURE_LEVEL_MIN } from '../../../../src/ts/common/
 import { sleep } from '../../../../src/ts/common/time/environment.js';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { decode } from '../../../../src/ts/protocol/messages.js';
-import { MASTER_LIMITS } from '../../../../src/ts/store/named/master/limits.js';
-import { NamedQueues } from '../../../../src/ts/store/named/named_queues.js';
+import { MASTER_LIMITS } from '../../../../src/ts/store/host/limits.js';
+import { NamedQueues } from '../../../../src/ts/store/host/named_queues.js';
 import type { QueueClient } from '../../../../src/ts/store_client/queues/queue_client.js';
 import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sending/sender.js';
 import { drawLimits, FIRST_SMALL_SEED, watchBounds } from '../../../store/named/small_limits.js';

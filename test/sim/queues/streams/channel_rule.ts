@@ -4,9 +4,9 @@
  */
 import { decode, type Init, type QueueTarget, type SettleRequest } from '../../../../src/ts/protocol/messages.js';
 import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';
-import type { CommandTarget, QueueContext } from '../../../../src/ts/store/named/context.js';
-import type { NamedQueues } from '../../../../src/ts/store/named/named_queues.js';
-import { digestOf, digestText } from '../../../../src/ts/store/named/replicated/leases/digests.js';
+import type { CommandTarget, QueueContext } from '../../../../src/ts/store/host/context.js';
+import type { NamedQueues } from '../../../../src/ts/store/host/named_queues.js';
+import { digestOf, digestText } from '../../../../src/ts/store/queue/digests.js';
 import type { ChannelObserver } from '../channels.js';
 import { type History, leaseOf } from '../history.js';
 

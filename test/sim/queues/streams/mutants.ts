@@ -1,6 +1,6 @@
 import type { PlantedMutant } from '../../../support/mutants.js';
 
-const SUBSCRIPTION = 'store/named/master/subscriptions/subscription.js';
+const SUBSCRIPTION = 'store/delivery/subscriptions/subscription.js';
 
 /** The bugs in overlapping leases, channels, credit and request ids that the simulator must find. */
 export const STREAM_MUTANTS: readonly PlantedMutant[] = [
@@ -43,16 +43,14 @@ export const STREAM_MUTANTS: readonly PlantedMutant[] = [
   {
     name: 'an overlapping command leases messages after an empty one',
     violation: /gap in request ids:/,
-    changes: [
-      { file: 'store/named/replicated/leases/grant.js', from: '!followsDelivery(group, command)', to: 'false' },
-    ],
+    changes: [{ file: 'store/queue/grant.js', from: '!followsDelivery(group, command)', to: 'false' }],
   },
   {
     name: "a line allots an even part of the messages whatever the subscription's credit",
     violation: /assertion failed: an allotment is within the credit/,
     changes: [
       {
-        file: 'store/named/master/subscriptions/allotments.js',
+        file: 'store/delivery/subscriptions/allotments.js',
         from: 'Math.min(credit, Math.ceil(free / rivals))',
         to: 'Math.ceil(free / rivals)',
       },

@@ -1,8 +1,8 @@
 import { sleep } from '../../../../src/ts/common/time/environment.js';
 import { commandsIn } from '../../../../src/ts/paxos/driver/recovery.js';
-import { StoreRenewal } from '../../../../src/ts/store/backup/renewal.js';
-import { TwoCutMachine } from '../../../../src/ts/store/backup/two_cuts.js';
-import type { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
+import { StoreRenewal } from '../../../../src/ts/store/host/backup/renewal.js';
+import { TwoCutMachine } from '../../../../src/ts/store/host/backup/two_cuts.js';
+import type { StoreStateMachine } from '../../../../src/ts/store/host/state/state_machine.js';
 import type { VirtualStore } from '../../../support/virtual_store.js';
 import type { Cuts } from './rules.js';
 import { VirtualRun } from './virtual_run.js';

@@ -34,7 +34,7 @@ export const WORKFLOW_MUTANTS: readonly PlantedMutant[] = [
     violation: /join ended early:/,
     changes: [
       {
-        file: 'store/named/replicated/workflows/child_lifecycle.js',
+        file: 'store/features/workflows/state/child_lifecycle.js',
         from: 'children.get(id);\n        if (child?.group_id !== group.entry.group_id)',
         to: 'children.get(id);\n        if (child === undefined)',
       },
@@ -66,20 +66,18 @@ export const WORKFLOW_MUTANTS: readonly PlantedMutant[] = [
     name: 'a restore leaves out the outcomes of children between its cuts',
     violation: /join never ended:|wrong outcome:/,
     test_file: RESTORES,
-    changes: [{ file: 'store/backup/two_cuts.js', from: 'content.children_ended ?? ', to: '' }],
+    changes: [{ file: 'store/host/backup/two_cuts.js', from: 'content.children_ended ?? ', to: '' }],
   },
   {
     name: 'a restore leaves out the signals between its cuts',
     violation: /signal lost:/,
     test_file: RESTORES,
-    changes: [{ file: 'store/backup/two_cuts.js', from: ' ?? content.signal', to: '' }],
+    changes: [{ file: 'store/host/backup/two_cuts.js', from: ' ?? content.signal', to: '' }],
   },
   {
     name: 'a restored partition repeats the numbers of its children',
     violation: /join ended early:|child never stored:/,
     test_file: RESTORES,
-    changes: [
-      { file: 'store/named/replicated/forwarding/waiting_sends.js', from: 'this.#owner.end_position', to: '0' },
-    ],
+    changes: [{ file: 'store/features/forwarding/state/waiting_sends.js', from: 'this.#owner.end_position', to: '0' }],
   },
 ];

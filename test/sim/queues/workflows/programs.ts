@@ -6,8 +6,8 @@
 import { HISTORY_LOST } from '../../../../src/ts/common/text/error_text.js';
 import { hasReason } from '../../../../src/ts/protocol/queues/errors.js';
 import { strictOrderFromJson } from '../../../../src/ts/protocol/queues/strict_order.js';
-import { isLostLetter } from '../../../../src/ts/store/named/replicated/leases/control/lost_history.js';
-import type { Partition } from '../../../../src/ts/store/named/replicated/leases/partition.js';
+import { isLostLetter } from '../../../../src/ts/store/queue/lost_history.js';
+import type { Partition } from '../../../../src/ts/store/queue/partition.js';
 import { removeDeadLetters } from '../../../../src/ts/store_client/queues/admin/dead_letter_removal.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import type { Random } from '../../../support/random.js';

@@ -1,10 +1,10 @@
 /** Runs the programs of workflows on two virtual stores, with lost requests but without replication. */
 import { sleep } from '../../../../src/ts/common/time/environment.js';
 import { PhxError } from '../../../../src/ts/errors.js';
-import { REF_BYTES } from '../../../../src/ts/store/named/replicated/leases/message_ref.js';
-import type { Partition } from '../../../../src/ts/store/named/replicated/leases/partition.js';
-import { LANE_BYTES } from '../../../../src/ts/store/named/replicated/leases/ref_chunk.js';
-import { SIGNAL_READS_KEPT } from '../../../../src/ts/store/named/replicated/workflows/signal_reads.js';
+import { SIGNAL_READS_KEPT } from '../../../../src/ts/store/features/workflows/state/signal_reads.js';
+import type { Partition } from '../../../../src/ts/store/queue/partition.js';
+import { REF_BYTES } from '../../../../src/ts/store/queue/tables/message_ref.js';
+import { LANE_BYTES } from '../../../../src/ts/store/queue/tables/ref_chunk.js';
 import { describeFinding } from '../../../../src/ts/store/shared/findings.js';
 import { type Generators, generatorsOf } from '../../../support/random.js';
 import { VirtualCluster, type VirtualStore } from '../../../support/virtual_store.js';

@@ -9,9 +9,9 @@ import {
   keyIdOf,
   newSecret,
 } from '../../../../src/ts/protocol/queues/keys.js';
-import { createFirstKey, createKey, revokeKey } from '../../../../src/ts/store/named/master/catalog/key_changes.js';
-import { KeyTable, REVOKED_KEYS_MAX } from '../../../../src/ts/store/named/replicated/catalog/key_table.js';
-import { Catalog } from '../../../../src/ts/store/named/replicated/catalog/state.js';
+import { createFirstKey, createKey, revokeKey } from '../../../../src/ts/store/cluster/catalog/master/key_changes.js';
+import { KeyTable, REVOKED_KEYS_MAX } from '../../../../src/ts/store/cluster/catalog/state/key_table.js';
+import { Catalog } from '../../../../src/ts/store/cluster/catalog/state/state.js';
 import { like } from '../../../support/like.js';
 
 const NOW_MS = 1_000;

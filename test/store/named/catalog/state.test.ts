@@ -4,9 +4,9 @@ import type { Init, MovesChange, QueueEntry } from '../../../../src/ts/protocol/
 import { FIRST_PARTITION_NUMBER } from '../../../../src/ts/protocol/queues/limits.js';
 import { EntryState } from '../../../../src/ts/protocol/queues/methods.js';
 import { INITIAL_STORE_LIST } from '../../../../src/ts/protocol/store_list.js';
-import { CATALOG_FEATURE, encodeCatalogCommand } from '../../../../src/ts/store/named/replicated/catalog/feature.js';
-import { Catalog } from '../../../../src/ts/store/named/replicated/catalog/state.js';
-import { encodeStoreListCommand } from '../../../../src/ts/store/named/replicated/catalog/store_list.js';
+import { CATALOG_FEATURE, encodeCatalogCommand } from '../../../../src/ts/store/cluster/catalog/state/feature.js';
+import { Catalog } from '../../../../src/ts/store/cluster/catalog/state/state.js';
+import { encodeStoreListCommand } from '../../../../src/ts/store/cluster/catalog/state/store_list.js';
 import { like } from '../../../support/like.js';
 import { Replica, restoreFrom, snapshotOf } from '../replicated/leases/fixture.js';
 

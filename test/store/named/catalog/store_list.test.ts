@@ -5,7 +5,7 @@ import { INITIAL_STORE_LIST } from '../../../../src/ts/protocol/store_list.js';
 import {
   encodeStoreListCommand,
   STORE_LIST_FEATURE,
-} from '../../../../src/ts/store/named/replicated/catalog/store_list.js';
+} from '../../../../src/ts/store/cluster/catalog/state/store_list.js';
 import { startMoves } from '../moves/fixture.js';
 
 /** "jobs" is in store 2, and "other" in store 3. */

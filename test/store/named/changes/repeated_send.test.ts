@@ -2,7 +2,7 @@ import test from 'ava';
 import { sleep } from '../../../../src/ts/common/time/environment.js';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { decode, encode } from '../../../../src/ts/protocol/messages.js';
-import { checkRemembered } from '../../../../src/ts/store/named/replicated/changes/repeated_send.js';
+import { checkRemembered } from '../../../../src/ts/store/host/changes/repeated_send.js';
 import { GroupSequences, SEQUENCE_LIMITS } from '../../../../src/ts/store/shared/producer_sequences.js';
 import { like } from '../../../support/like.js';
 import { startVirtual } from '../../../support/virtual_store.js';

@@ -1,7 +1,7 @@
 /** The table of change records: what it keeps, what it forgets, and how it takes the records of a moved partition. */
 import test from 'ava';
 import type { ChangeRecord } from '../../../../src/ts/protocol/messages.js';
-import { CHANGE_RECORDS_MAX, ChangeRecords } from '../../../../src/ts/store/named/replicated/changes/records.js';
+import { CHANGE_RECORDS_MAX, ChangeRecords } from '../../../../src/ts/store/host/changes/records.js';
 import { like } from '../../../support/like.js';
 
 /** A record whose key follows from its time. */

@@ -3,8 +3,8 @@
 import test from 'ava';
 import { KIND_HEADER } from '../../../../src/ts/common/queue_api/message_fields.js';
 import { StrictOrder } from '../../../../src/ts/protocol/queues/strict_order.js';
-import { usageOf } from '../../../../src/ts/store/named/memory/usage.js';
-import { ONCE_ID_BYTES } from '../../../../src/ts/store/named/replicated/leases/control/once_ids.js';
+import { ONCE_ID_BYTES } from '../../../../src/ts/store/features/dedup/state/once_ids.js';
+import { usageOf } from '../../../../src/ts/store/host/memory/usage.js';
 import { like } from '../../../support/like.js';
 import { bodiesOf, message, sendAll } from '../fixture.js';
 import { AFTER_GAP, cut, TWO_CUTS } from '../sources/cuts.js';

@@ -2,10 +2,10 @@
 import { decode } from '../../../../src/ts/protocol/messages.js';
 import { EntryState } from '../../../../src/ts/protocol/queues/methods.js';
 import { withStableKeys } from '../../../../src/ts/protocol/queues/settings.js';
-import { DeliveryState } from '../../../../src/ts/store/named/replicated/leases/delivery.js';
-import type { MessageRef } from '../../../../src/ts/store/named/replicated/leases/message_ref.js';
-import type { Partition } from '../../../../src/ts/store/named/replicated/leases/partition.js';
-import { statusesOf } from '../../../../src/ts/store/named/replicated/leases/status.js';
+import { statusesOf } from '../../../../src/ts/store/features/results/state/status.js';
+import type { Partition } from '../../../../src/ts/store/queue/partition.js';
+import { DeliveryState } from '../../../../src/ts/store/queue/tables/delivery.js';
+import type { MessageRef } from '../../../../src/ts/store/queue/tables/message_ref.js';
 import type { VirtualStore } from '../../../support/virtual_store.js';
 import { headerOf } from '../schedules/fixture.js';
 import type { SteppedCluster } from './stepped_cluster.js';

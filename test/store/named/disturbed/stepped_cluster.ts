@@ -5,8 +5,8 @@ import type { ReplicatedLog } from '../../../../src/ts/paxos/replicated_log.js';
 import { decode } from '../../../../src/ts/protocol/messages.js';
 import type { RpcReply } from '../../../../src/ts/rpc/client/call.js';
 import type { RpcClient } from '../../../../src/ts/rpc/client/client.js';
-import type { NamedQueuesOptions } from '../../../../src/ts/store/named/context.js';
-import { NamedQueues } from '../../../../src/ts/store/named/named_queues.js';
+import type { NamedQueuesOptions } from '../../../../src/ts/store/host/context.js';
+import { NamedQueues } from '../../../../src/ts/store/host/named_queues.js';
 import { VirtualCluster, type VirtualStore } from '../../../support/virtual_store.js';
 import { limitsOf, watchBounds } from '../small_limits.js';
 

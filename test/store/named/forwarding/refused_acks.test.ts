@@ -5,9 +5,9 @@ import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';
 import {
   needsRefusalMark,
   takesLimitedSlot,
-} from '../../../../src/ts/store/named/replicated/forwarding/ack_with_sends.js';
-import { WaitingSends } from '../../../../src/ts/store/named/replicated/forwarding/waiting_sends.js';
-import { STATE_BYTES_MAX } from '../../../../src/ts/store/named/replicated/leases/limits.js';
+} from '../../../../src/ts/store/features/forwarding/state/ack_with_sends.js';
+import { WaitingSends } from '../../../../src/ts/store/features/forwarding/state/waiting_sends.js';
+import { STATE_BYTES_MAX } from '../../../../src/ts/store/queue/limits.js';
 import { SectionWriter } from '../../../../src/ts/store/shared/sections.js';
 import { keyed, LEASE_MS, type Leased, level3Replica, TestQueue } from '../replicated/leases/fixture.js';
 import { ackWith, forwarded } from './fixture.js';

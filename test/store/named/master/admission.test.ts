@@ -5,7 +5,7 @@ import { QueueError } from '../../../../src/ts/protocol/queues/errors.js';
 import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
 import { DirectCaller } from '../../../../src/ts/rpc/server/direct_caller.js';
-import { QueueService } from '../../../../src/ts/store/named/service.js';
+import { QueueService } from '../../../../src/ts/store/host/service.js';
 import { like } from '../../../support/like.js';
 import { holdSends, MIB } from '../../../support/virtual_store.js';
 import { bodiesOf, message } from '../fixture.js';

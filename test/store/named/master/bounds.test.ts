@@ -3,7 +3,7 @@ import test from 'ava';
 import { ERROR_BYTES_MAX, PROGRESS_BYTES_MAX } from '../../../../src/ts/common/queue_api/api_limits.js';
 import { FIRST_PARTITION_NUMBER, GROUPS_MAX } from '../../../../src/ts/protocol/queues/limits.js';
 import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';
-import { roomOf } from '../../../../src/ts/store/named/master/moves/room.js';
+import { roomOf } from '../../../../src/ts/store/cluster/moves/master/room.js';
 import { forwarded } from '../forwarding/fixture.js';
 import { startMoves } from '../moves/fixture.js';
 import { definitionOf } from '../schedules/fixture.js';

@@ -2,8 +2,8 @@
 import test from 'ava';
 import { decode, encode } from '../../../../src/ts/protocol/messages.js';
 import { toPatch } from '../../../../src/ts/protocol/queues/settings.js';
-import { balanceOnce } from '../../../../src/ts/store/named/master/shares/round.js';
-import { encodeCatalogCommand } from '../../../../src/ts/store/named/replicated/catalog/feature.js';
+import { encodeCatalogCommand } from '../../../../src/ts/store/cluster/catalog/state/feature.js';
+import { balanceOnce } from '../../../../src/ts/store/features/shares/master/round.js';
 import { like } from '../../../support/like.js';
 import { message } from '../fixture.js';
 import { startMoves } from '../moves/fixture.js';

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { complete } from '../../../../src/ts/protocol/complete.js';
-import { hasRecordForGroup } from '../../../../src/ts/store/named/master/change_admission.js';
+import { hasRecordForGroup } from '../../../../src/ts/store/host/changes/change_admission.js';
 import { like } from '../../../support/like.js';
 import { MIB } from '../../../support/virtual_store.js';
 import { assertRefused } from '../shared_store.js';

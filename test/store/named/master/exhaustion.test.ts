@@ -2,9 +2,9 @@
 import test from 'ava';
 import { encode } from '../../../../src/ts/protocol/messages.js';
 import { ADMIN_GRANTS, digestOf, keyIdOf } from '../../../../src/ts/protocol/queues/keys.js';
-import { MASTER_LIMITS } from '../../../../src/ts/store/named/master/limits.js';
-import { checkRequestSize } from '../../../../src/ts/store/named/master/methods/request_size.js';
-import { NamedQueues } from '../../../../src/ts/store/named/named_queues.js';
+import { checkRequestSize } from '../../../../src/ts/store/delivery/request_size.js';
+import { MASTER_LIMITS } from '../../../../src/ts/store/host/limits.js';
+import { NamedQueues } from '../../../../src/ts/store/host/named_queues.js';
 import { like } from '../../../support/like.js';
 import { message } from '../fixture.js';
 import { assertRefused } from '../shared_store.js';

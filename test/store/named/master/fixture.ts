@@ -10,7 +10,7 @@ import {
 } from '../../../../src/ts/protocol/queues/methods.js';
 import { RetCode, retCodeName } from '../../../../src/ts/protocol/ret_code.js';
 import { SingleCaller } from '../../../../src/ts/rpc/server/direct_caller.js';
-import type { QueueService } from '../../../../src/ts/store/named/service.js';
+import type { QueueService } from '../../../../src/ts/store/host/service.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sending/sender.js';
 import { startVirtual } from '../../../support/virtual_store.js';

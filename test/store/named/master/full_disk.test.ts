@@ -6,10 +6,12 @@ import { encode, type Init, type PartitionCommand } from '../../../../src/ts/pro
 import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';
 import { StrictOrder } from '../../../../src/ts/protocol/queues/strict_order.js';
 import { StepKind } from '../../../../src/ts/protocol/queues/workflows.js';
-import { targetOf } from '../../../../src/ts/store/named/context.js';
-import type { Operation } from '../../../../src/ts/store/named/master/full_disk.js';
-import { encodeRelayCommand } from '../../../../src/ts/store/named/replicated/catalog/relay_table.js';
-import { encodeLastMark } from '../../../../src/ts/store/named/replicated/last_mark.js';
+import { encodeLastMark } from '../../../../src/ts/store/features/restores/state/last_mark.js';
+import { encodeRelayCommand } from '../../../../src/ts/store/features/restores/state/relay_table.js';
+import { targetOf } from '../../../../src/ts/store/host/context.js';
+import { CommandKind, encodeAdd } from '../../../../src/ts/store/host/state/command.js';
+import { fitsInReserve } from '../../../../src/ts/store/host/state/reserve_use.js';
+import type { Operation } from '../../../../src/ts/store/host/upkeep/full_disk.js';
 import { encodeBury } from '../../../../src/ts/store/numbered/dead_letters/command.js';
 import { DeadLetterService } from '../../../../src/ts/store/numbered/dead_letters/service.js';
 import { encodeDelay } from '../../../../src/ts/store/numbered/delayed/command.js';
@@ -17,8 +19,6 @@ import { encodeFence } from '../../../../src/ts/store/numbered/fences/command.js
 import { encodeProgress } from '../../../../src/ts/store/numbered/progress/command.js';
 import { encodeAudit } from '../../../../src/ts/store/numbered/reconciliation/command.js';
 import { encodeReplay } from '../../../../src/ts/store/numbered/replay/command.js';
-import { CommandKind, encodeAdd } from '../../../../src/ts/store/state/command.js';
-import { fitsInReserve } from '../../../../src/ts/store/state/reserve_use.js';
 import { like } from '../../../support/like.js';
 import { KIB, startVirtual, type VirtualStore } from '../../../support/virtual_store.js';
 import { GetFixture } from '../../numbered/get/get_fixture.js';

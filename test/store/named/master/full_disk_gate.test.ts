@@ -5,9 +5,9 @@ import type { Init, PartitionCommand } from '../../../../src/ts/protocol/message
 import { hasReason } from '../../../../src/ts/protocol/queues/errors.js';
 import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';
 import { StrictOrder } from '../../../../src/ts/protocol/queues/strict_order.js';
-import { type CommandTarget, RefusalError, targetOf } from '../../../../src/ts/store/named/context.js';
-import { FullDiskGate, type Operation } from '../../../../src/ts/store/named/master/full_disk.js';
-import { historyBytes } from '../../../../src/ts/store/named/replicated/leases/history.js';
+import { historyBytes } from '../../../../src/ts/store/features/history/state/history.js';
+import { type CommandTarget, RefusalError, targetOf } from '../../../../src/ts/store/host/context.js';
+import { FullDiskGate, type Operation } from '../../../../src/ts/store/host/upkeep/full_disk.js';
 import { like } from '../../../support/like.js';
 import { KIB, MIB, type VirtualStore } from '../../../support/virtual_store.js';
 import { message } from '../fixture.js';

@@ -5,9 +5,9 @@ import type { Init, PartitionsResponse, QueueEntry } from '../../../../src/ts/pr
 import { EntryState } from '../../../../src/ts/protocol/queues/methods.js';
 import { placementAt, withPlacement } from '../../../../src/ts/protocol/queues/placement.js';
 import { DEFAULT_SETTINGS } from '../../../../src/ts/protocol/queues/settings.js';
-import { blankEntry, Directory } from '../../../../src/ts/store/named/master/catalog/directory.js';
-import { Inventory } from '../../../../src/ts/store/named/master/catalog/reconciliation.js';
-import { Catalog } from '../../../../src/ts/store/named/replicated/catalog/state.js';
+import { blankEntry, Directory } from '../../../../src/ts/store/cluster/catalog/master/directory.js';
+import { Inventory } from '../../../../src/ts/store/cluster/catalog/master/reconciliation.js';
+import { Catalog } from '../../../../src/ts/store/cluster/catalog/state/state.js';
 import { like } from '../../../support/like.js';
 
 function entry(name: string, queue_uid: number, dead_letter_queue = ''): QueueEntry {

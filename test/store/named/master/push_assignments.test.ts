@@ -2,7 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { complete } from '../../../../src/ts/protocol/complete.js';
 import { PUSH_ASSIGNMENT_MS, PUSH_GROUPS_MAX } from '../../../../src/ts/protocol/queues/push.js';
-import { setPush } from '../../../../src/ts/store/named/master/push/settings_change.js';
+import { setPush } from '../../../../src/ts/store/features/push/master/settings_change.js';
 import { like } from '../../../support/like.js';
 import { assertRefused } from '../shared_store.js';
 import { CATALOG, callService, startMaster } from './fixture.js';

@@ -1,7 +1,7 @@
 /** `concurrency` and `max_bytes` in a queue with several partitions, in virtual time. */
 import test, { type ExecutionContext } from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
-import { planShares } from '../../../../src/ts/store/named/master/shares/plan.js';
+import { planShares } from '../../../../src/ts/store/features/shares/master/plan.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { partitionOfKey } from '../../../../src/ts/store_client/queues/sending/partitioning.js';
 import { like } from '../../../support/like.js';

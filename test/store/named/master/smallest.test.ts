@@ -1,5 +1,5 @@
 import test from 'ava';
-import { smallest } from '../../../../src/ts/store/named/master/smallest.js';
+import { smallest } from '../../../../src/ts/store/shared/smallest.js';
 import { fc } from '../../../support/seeded.js';
 
 test('returns the start of the sorted list', (t) => {

@@ -3,7 +3,7 @@
 import { Registry } from 'prom-client';
 import { hasReason } from '../../../../src/ts/protocol/queues/errors.js';
 import { ReplicaMetrics } from '../../../../src/ts/replica/metrics.js';
-import { observeNamedQueues } from '../../../../src/ts/store/named/metrics.js';
+import { observeNamedQueues } from '../../../../src/ts/store/host/metrics/metrics.js';
 import type { QueueClient } from '../../../../src/ts/store_client/queues/queue_client.js';
 import type { VirtualStore } from '../../../support/virtual_store.js';
 import { message, receiptsOf, sendAll } from '../fixture.js';

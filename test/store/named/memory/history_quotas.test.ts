@@ -1,8 +1,8 @@
 import test from 'ava';
-import { fairQuota, historyQuotas } from '../../../../src/ts/store/named/memory/history_quotas.js';
-import { HISTORY_FRACTION } from '../../../../src/ts/store/named/memory/memory_budget.js';
-import { historyBytes, historySum } from '../../../../src/ts/store/named/replicated/leases/history.js';
-import { SEND_STATE_BYTES_MAX } from '../../../../src/ts/store/named/replicated/leases/limits.js';
+import { historyBytes, historySum } from '../../../../src/ts/store/features/history/state/history.js';
+import { fairQuota, historyQuotas } from '../../../../src/ts/store/host/memory/history_quotas.js';
+import { HISTORY_FRACTION } from '../../../../src/ts/store/host/memory/memory_budget.js';
+import { SEND_STATE_BYTES_MAX } from '../../../../src/ts/store/queue/limits.js';
 import { MIB, startVirtual } from '../../../support/virtual_store.js';
 import { passThrough } from '../master/background/traffic.js';
 import { sendMany, sendUntilFull, settleAll } from './fixture.js';

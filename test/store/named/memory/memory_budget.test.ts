@@ -1,5 +1,5 @@
 import test, { type ExecutionContext } from 'ava';
-import { DRAINING_LEASES_MAX } from '../../../../src/ts/store/named/replicated/leases/limits.js';
+import { DRAINING_LEASES_MAX } from '../../../../src/ts/store/queue/limits.js';
 import { like } from '../../../support/like.js';
 import { KIB, MIB, startVirtual } from '../../../support/virtual_store.js';
 import { message, receiptsOf, sendAll } from '../fixture.js';

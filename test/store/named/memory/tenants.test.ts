@@ -1,7 +1,7 @@
 /** A tenant takes far more memory than a message, and takes it only once a group schedules one of its messages. */
 import test, { type ExecutionContext } from 'ava';
-import { tenantsOfCommand } from '../../../../src/ts/store/named/memory/new_tenants.js';
-import { historySum } from '../../../../src/ts/store/named/replicated/leases/history.js';
+import { historySum } from '../../../../src/ts/store/features/history/state/history.js';
+import { tenantsOfCommand } from '../../../../src/ts/store/host/memory/new_tenants.js';
 import { KIB, MIB, startVirtual } from '../../../support/virtual_store.js';
 import { BATCH, sendMany, sendUntilFull, settleAll } from './fixture.js';
 

@@ -1,7 +1,7 @@
 /** What clients and new queues see of a move or a restore. */
 import test from 'ava';
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
-import { targetOf } from '../../../../src/ts/store/named/context.js';
+import { targetOf } from '../../../../src/ts/store/host/context.js';
 import { KnownPlacements } from '../../../../src/ts/store_client/queues/connection/known_placements.js';
 import { like } from '../../../support/like.js';
 import { message, sendAll } from '../fixture.js';

@@ -2,9 +2,9 @@
 import test, { type ExecutionContext } from 'ava';
 import { complete } from '../../../../src/ts/protocol/complete.js';
 import type { Move } from '../../../../src/ts/protocol/messages.js';
-import type { Directory } from '../../../../src/ts/store/named/master/catalog/directory.js';
-import { planMoves } from '../../../../src/ts/store/named/master/moves/plan.js';
-import { nextMoves } from '../../../../src/ts/store/named/master/moves/turns.js';
+import type { Directory } from '../../../../src/ts/store/cluster/catalog/master/directory.js';
+import { planMoves } from '../../../../src/ts/store/cluster/moves/master/plan.js';
+import { nextMoves } from '../../../../src/ts/store/cluster/moves/master/turns.js';
 import { like } from '../../../support/like.js';
 import { KIB, MIB, startVirtual } from '../../../support/virtual_store.js';
 import { assertRefused } from '../shared_store.js';

@@ -1,6 +1,6 @@
 /** A restore of one store that pauses its pushes and schedules. */
 import test, { type ExecutionContext } from 'ava';
-import { RestorePause } from '../../../../src/ts/store/backup/pause.js';
+import { RestorePause } from '../../../../src/ts/store/host/backup/pause.js';
 import { definitionOf } from '../schedules/fixture.js';
 import { startMoves } from './fixture.js';
 

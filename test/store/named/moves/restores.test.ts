@@ -2,7 +2,7 @@
 import test from 'ava';
 import { commandsIn } from '../../../../src/ts/paxos/driver/recovery.js';
 import { QueueSurvey } from '../../../../src/ts/restore/queue_survey.js';
-import { TwoCutMachine } from '../../../../src/ts/store/backup/two_cuts.js';
+import { TwoCutMachine } from '../../../../src/ts/store/host/backup/two_cuts.js';
 import { like } from '../../../support/like.js';
 import { message, sendAll } from '../fixture.js';
 import { assertRefused } from '../shared_store.js';

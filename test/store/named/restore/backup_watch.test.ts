@@ -1,6 +1,6 @@
 /** What a store remembers of its continuous backup. */
 import test, { type ExecutionContext } from 'ava';
-import { MARK_RENEWAL_MS } from '../../../../src/ts/store/named/master/restore/backup_watch.js';
+import { MARK_RENEWAL_MS } from '../../../../src/ts/store/features/restores/master/backup_watch.js';
 import { startVirtual } from '../../../support/virtual_store.js';
 
 const HOUR_MS = 3_600_000;

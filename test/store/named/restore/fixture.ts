@@ -1,5 +1,5 @@
 /** The restore hold in virtual stores. */
-import { RestoreMarker } from '../../../../src/ts/store/backup/restore_marker.js';
+import { RestoreMarker } from '../../../../src/ts/store/host/backup/restore_marker.js';
 import type { QueueClient } from '../../../../src/ts/store_client/queues/queue_client.js';
 import type { VirtualStore } from '../../../support/virtual_store.js';
 

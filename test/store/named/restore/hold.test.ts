@@ -1,14 +1,14 @@
 /** What a held store does and leaves undone, and how its hold ends. */
 import test from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
-import { RestorePause } from '../../../../src/ts/store/backup/pause.js';
-import { RestoreMarker } from '../../../../src/ts/store/backup/restore_marker.js';
-import { targetOf } from '../../../../src/ts/store/named/context.js';
-import { MASTER_LIMITS } from '../../../../src/ts/store/named/master/limits.js';
-import { NamedQueues } from '../../../../src/ts/store/named/named_queues.js';
-import { encodeEndRestoreHold } from '../../../../src/ts/store/named/replicated/last_restore.js';
-import { markMayHaveRun } from '../../../../src/ts/store/named/replicated/leases/control/lost_history.js';
-import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
+import { encodeEndRestoreHold } from '../../../../src/ts/store/features/restores/state/last_restore.js';
+import { RestorePause } from '../../../../src/ts/store/host/backup/pause.js';
+import { RestoreMarker } from '../../../../src/ts/store/host/backup/restore_marker.js';
+import { targetOf } from '../../../../src/ts/store/host/context.js';
+import { MASTER_LIMITS } from '../../../../src/ts/store/host/limits.js';
+import { NamedQueues } from '../../../../src/ts/store/host/named_queues.js';
+import { StoreStateMachine } from '../../../../src/ts/store/host/state/state_machine.js';
+import { markMayHaveRun } from '../../../../src/ts/store/queue/lost_history.js';
 import { like } from '../../../support/like.js';
 import { startVirtual } from '../../../support/virtual_store.js';
 import { bodiesOf, message, sendAll } from '../fixture.js';

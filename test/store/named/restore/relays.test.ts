@@ -1,8 +1,8 @@
 /** The table of relays, and their reports. */
 import test, { type ExecutionContext } from 'ava';
 import { RELAYS_MAX } from '../../../../src/ts/common/queue_api/restore_hold.js';
-import { RELAY_EXPIRY_MS, RELAY_RENEWAL_MS } from '../../../../src/ts/store/named/master/restore/relay_reports.js';
-import { encodeRelayCommand } from '../../../../src/ts/store/named/replicated/catalog/relay_table.js';
+import { RELAY_EXPIRY_MS, RELAY_RENEWAL_MS } from '../../../../src/ts/store/features/restores/master/relay_reports.js';
+import { encodeRelayCommand } from '../../../../src/ts/store/features/restores/state/relay_table.js';
 import { like } from '../../../support/like.js';
 import { startVirtual } from '../../../support/virtual_store.js';
 import { hold, resume } from './fixture.js';

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { ReportedMark } from '../../../../src/ts/store/named/master/restore/reported_mark.js';
+import { ReportedMark } from '../../../../src/ts/store/features/restores/master/reported_mark.js';
 
 const START_MS = 1_800_000_000_000;
 const HOUR_MS = 3_600_000;

@@ -1,13 +1,13 @@
 /** The replicated state of schedules. Every command is also applied to a replica that has restored a snapshot. */
 import test from 'ava';
 import type { Init, QueueSettings, ScheduleCommand } from '../../../../src/ts/protocol/messages.js';
-import { SEND_STATE_BYTES_MAX } from '../../../../src/ts/store/named/replicated/leases/limits.js';
 import {
   copyDefinition,
   SCHEDULES_BYTES_MAX,
   Schedules,
   sizeOfSchedule,
-} from '../../../../src/ts/store/named/replicated/schedules/state.js';
+} from '../../../../src/ts/store/features/schedules/state/state.js';
+import { SEND_STATE_BYTES_MAX } from '../../../../src/ts/store/queue/limits.js';
 import { SectionReader, SectionWriter } from '../../../../src/ts/store/shared/sections.js';
 import { like } from '../../../support/like.js';
 import { Replica, refusalOf, TestQueue } from '../replicated/leases/fixture.js';

@@ -1,8 +1,8 @@
 /** Restores a virtual store from a backup with two cuts, or from a log with a gap. */
 import { commandsIn } from '../../../../src/ts/paxos/driver/recovery.js';
-import { AfterGapMachine } from '../../../../src/ts/store/backup/after_gap.js';
-import { TwoCutMachine } from '../../../../src/ts/store/backup/two_cuts.js';
-import type { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
+import { AfterGapMachine } from '../../../../src/ts/store/host/backup/after_gap.js';
+import { TwoCutMachine } from '../../../../src/ts/store/host/backup/two_cuts.js';
+import type { StoreStateMachine } from '../../../../src/ts/store/host/state/state_machine.js';
 import type { startOutbox } from './fixture.js';
 
 type World = Awaited<ReturnType<typeof startOutbox>>;

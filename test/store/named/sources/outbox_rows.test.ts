@@ -2,7 +2,7 @@
 import test from 'ava';
 import { HISTORY_LOST } from '../../../../src/ts/common/text/error_text.js';
 import { Verdict } from '../../../../src/ts/protocol/queues/verdicts.js';
-import { REMEMBERED_NUMBERS } from '../../../../src/ts/store/named/replicated/sources/recent_verdicts.js';
+import { REMEMBERED_NUMBERS } from '../../../../src/ts/store/features/outbox/state/recent_verdicts.js';
 import { like } from '../../../support/like.js';
 import { HOUR_MS } from '../workflows/fixture.js';
 import { outboxId, type Row, resent, SOURCE, startOutbox } from './fixture.js';

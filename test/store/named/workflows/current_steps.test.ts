@@ -2,7 +2,7 @@
 import test from 'ava';
 import { Registry } from 'prom-client';
 import { ReplicaMetrics } from '../../../../src/ts/replica/metrics.js';
-import { observeNamedQueues } from '../../../../src/ts/store/named/metrics.js';
+import { observeNamedQueues } from '../../../../src/ts/store/host/metrics/metrics.js';
 import type { ListOptions } from '../../../../src/ts/store_client/queues/inspecting/message_pages.js';
 import { like } from '../../../support/like.js';
 import { HOUR_MS, startWorkflows } from './fixture.js';

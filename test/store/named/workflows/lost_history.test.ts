@@ -3,7 +3,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { HISTORY_LOST } from '../../../../src/ts/common/text/error_text.js';
 import { StrictOrder } from '../../../../src/ts/protocol/queues/strict_order.js';
-import { renewalOf } from '../../../../src/ts/store/named/replicated/leases/replays/new_keys.js';
+import { renewalOf } from '../../../../src/ts/store/features/identities/state/new_keys.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { like } from '../../../support/like.js';
 import { message } from '../fixture.js';

@@ -2,8 +2,8 @@
 
 import test, { type ExecutionContext } from 'ava';
 import { StrictOrder, strictOrderFromJson } from '../../../../src/ts/protocol/queues/strict_order.js';
-import { INSTANCE_STEPS_MAX } from '../../../../src/ts/store/named/replicated/leases/limits.js';
-import { hasExpiredData } from '../../../../src/ts/store/named/replicated/leases/tick.js';
+import { hasExpiredData } from '../../../../src/ts/store/host/partitions/tick.js';
+import { INSTANCE_STEPS_MAX } from '../../../../src/ts/store/queue/limits.js';
 import type { MatchingEnd } from '../../../../src/ts/store_client/queues/admin/admin_client.js';
 import {
   type DeadLetterRemoval,

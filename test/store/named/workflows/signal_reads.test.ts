@@ -3,9 +3,9 @@
 import test, { type ExecutionContext } from 'ava';
 import { commandsIn } from '../../../../src/ts/paxos/driver/recovery.js';
 import { StrictOrder } from '../../../../src/ts/protocol/queues/strict_order.js';
-import { TwoCutMachine } from '../../../../src/ts/store/backup/two_cuts.js';
-import { SIGNAL_READS_KEPT } from '../../../../src/ts/store/named/replicated/workflows/signal_reads.js';
-import { stateOfSignal } from '../../../../src/ts/store/named/replicated/workflows/watched_signals.js';
+import { SIGNAL_READS_KEPT } from '../../../../src/ts/store/features/workflows/state/signal_reads.js';
+import { stateOfSignal } from '../../../../src/ts/store/features/workflows/state/watched_signals.js';
+import { TwoCutMachine } from '../../../../src/ts/store/host/backup/two_cuts.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import type { CallOptions } from '../../../../src/ts/store_client/queues/connection/connection.js';
 import { levelFor, startWorkflows } from './fixture.js';

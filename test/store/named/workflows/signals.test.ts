@@ -1,7 +1,7 @@
 /** The signals of feature level 5: queues of values, late signals, and groups that have no room. */
 import test from 'ava';
 import { SIGNAL_IDS_KEPT, UNREAD_SIGNALS_MAX } from '../../../../src/ts/protocol/queues/limits.js';
-import { ENTRY_PLACES } from '../../../../src/ts/store/named/replicated/workflows/journal_rows.js';
+import { ENTRY_PLACES } from '../../../../src/ts/store/features/workflows/state/journal_rows.js';
 import { like } from '../../../support/like.js';
 import { assertRefused } from '../shared_store.js';
 import { describe, HOUR_MS, startWorkflows, startWorkflowsAtLevel8 } from './fixture.js';

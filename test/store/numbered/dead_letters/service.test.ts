@@ -1,9 +1,9 @@
 import test from 'ava';
 import { type DeadLetter, decode, encode, type Init } from '../../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
+import { StoreStateMachine } from '../../../../src/ts/store/host/state/state_machine.js';
 import { addItems } from '../../../../src/ts/store/numbered/add/add.js';
 import { DeadLetterService } from '../../../../src/ts/store/numbered/dead_letters/service.js';
-import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
 import { like } from '../../../support/like.js';
 import { MemoryLog } from '../../../support/memory_log.js';
 import { addBody, STORE_ID, TEST_ADD_SETTINGS, TEST_REPLICAS, TOPIC_ID, testItem, testView } from '../../requests.js';

@@ -1,7 +1,7 @@
 import test from 'ava';
+import { CommandKind, decodeCommand } from '../../../../src/ts/store/host/state/command.js';
 import { encodeBury, encodeDrop, REASON_BYTES_MAX } from '../../../../src/ts/store/numbered/dead_letters/command.js';
 import { GroupDeadLetters } from '../../../../src/ts/store/numbered/dead_letters/state.js';
-import { CommandKind, decodeCommand } from '../../../../src/ts/store/state/command.js';
 import { like } from '../../../support/like.js';
 
 function buried(cursor: number, changes = {}) {

@@ -1,9 +1,9 @@
 import test from 'ava';
 import { lineLogger } from '../../../../src/ts/common/diagnostics/logger.js';
 import { encode } from '../../../../src/ts/protocol/messages.js';
+import { StoreStateMachine } from '../../../../src/ts/store/host/state/state_machine.js';
 import { encodeDelay } from '../../../../src/ts/store/numbered/delayed/command.js';
 import { Releaser } from '../../../../src/ts/store/numbered/delayed/releaser.js';
-import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
 import { MemoryLog } from '../../../support/memory_log.js';
 import { until } from '../../../support/waiting.js';
 import { TEST_REPLICAS, testItem, testView } from '../../requests.js';

@@ -3,9 +3,9 @@ import { DELAY_MS_MAX } from '../../../../src/ts/common/queue_api/api_limits.js'
 import { PhxError } from '../../../../src/ts/errors.js';
 import { type AddRequest, type DelayedItem, encode, type Init } from '../../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
+import { StoreStateMachine } from '../../../../src/ts/store/host/state/state_machine.js';
 import { delayItems } from '../../../../src/ts/store/numbered/delayed/service.js';
 import { ProposeGate } from '../../../../src/ts/store/shared/propose_gate.js';
-import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
 import { like } from '../../../support/like.js';
 import { MemoryLog } from '../../../support/memory_log.js';
 import { STORE_ID, TEST_ADD_SETTINGS, TEST_REPLICAS, TOPIC_ID, testItem, testView } from '../../requests.js';

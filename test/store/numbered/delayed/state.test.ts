@@ -1,10 +1,10 @@
 import test from 'ava';
 import { encode } from '../../../../src/ts/protocol/messages.js';
+import { CommandKind, decodeCommand, encodeRelease } from '../../../../src/ts/store/host/state/command.js';
+import { StoreStateMachine } from '../../../../src/ts/store/host/state/state_machine.js';
 import { DELAY_FORMAT, encodeDelay } from '../../../../src/ts/store/numbered/delayed/command.js';
 import { GroupDelayed } from '../../../../src/ts/store/numbered/delayed/state.js';
 import { DueHeap } from '../../../../src/ts/store/shared/due_heap.js';
-import { CommandKind, decodeCommand, encodeRelease } from '../../../../src/ts/store/state/command.js';
-import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
 import { countSurvivors } from '../../../support/collector.js';
 import { like } from '../../../support/like.js';
 import { fc } from '../../../support/seeded.js';

@@ -2,8 +2,8 @@
 import test from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
 import type { Applied, Mastership } from '../../../../src/ts/paxos/replicated_log.js';
+import { CommandKind, type CursorUpdate, decodeCommand } from '../../../../src/ts/store/host/state/command.js';
 import { CursorSync } from '../../../../src/ts/store/numbered/get/cursor_sync.js';
-import { CommandKind, type CursorUpdate, decodeCommand } from '../../../../src/ts/store/state/command.js';
 
 class Fixture {
   role: Mastership = { role: 'master' };

@@ -6,9 +6,9 @@
 import test from 'ava';
 import { encode, type GetRequest, type Init } from '../../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
+import { StoreStateMachine } from '../../../../src/ts/store/host/state/state_machine.js';
 import { firstReadable } from '../../../../src/ts/store/numbered/get/retained_range.js';
 import { QueueIndex } from '../../../../src/ts/store/numbered/queue/queue_index.js';
-import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
 import { like } from '../../../support/like.js';
 import { entriesAfter } from '../../index_entries.js';
 import { TOPIC_ID, testItem, testView } from '../../requests.js';

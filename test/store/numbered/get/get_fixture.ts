@@ -1,7 +1,8 @@
 import type { PhxError } from '../../../../src/ts/errors.js';
 import { decode, encode, type GetRequest, type Init, type QItem } from '../../../../src/ts/protocol/messages.js';
 import type { RpcCaller } from '../../../../src/ts/rpc/server/connection.js';
-import type { StoreView } from '../../../../src/ts/store/config/store_view.js';
+import type { StoreView } from '../../../../src/ts/store/host/config/store_view.js';
+import { StoreStateMachine } from '../../../../src/ts/store/host/state/state_machine.js';
 import { addItems } from '../../../../src/ts/store/numbered/add/add.js';
 import { Sessions } from '../../../../src/ts/store/numbered/coordination/sessions.js';
 import { Takeovers } from '../../../../src/ts/store/numbered/coordination/takeovers.js';
@@ -9,7 +10,6 @@ import { type GetDependencies, type GetResult, getItems } from '../../../../src/
 import { LongPolls } from '../../../../src/ts/store/numbered/get/long_polls.js';
 import { type ReplyBudget, singleBudget } from '../../../../src/ts/store/numbered/get/reply_budget.js';
 import { NO_MARK } from '../../../../src/ts/store/numbered/reconciliation/consumer_ledger.js';
-import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
 import { MemoryLog } from '../../../support/memory_log.js';
 import {
   addBody,

@@ -5,7 +5,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import test from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
-import { encodeEndRestoreHold } from '../../../../src/ts/store/named/replicated/last_restore.js';
+import { encodeEndRestoreHold } from '../../../../src/ts/store/features/restores/state/last_restore.js';
 import { waitLimits } from '../../../../src/ts/store/numbered/get/long_polls.js';
 import { like } from '../../../support/like.js';
 import { NO_CURSOR, testItem } from '../../requests.js';

@@ -1,8 +1,8 @@
 /** A consumer that comes to a new master with the cursors of the former one. */
 import test from 'ava';
+import { encodeCursors } from '../../../../src/ts/store/host/state/command.js';
 import { encodeReplay } from '../../../../src/ts/store/numbered/replay/command.js';
 import { EMPTY_DIGEST } from '../../../../src/ts/store/shared/digest.js';
-import { encodeCursors } from '../../../../src/ts/store/state/command.js';
 import { GetFixture, texts } from './get_fixture.js';
 
 /** The position of a consumer that has fetched the items through `next` from the former master. */

@@ -6,10 +6,10 @@
  * that expired unacknowledged, because a consumer group never polled.
  */
 import test from 'ava';
+import { encodeAdd, encodeCursors } from '../../../../src/ts/store/host/state/command.js';
+import { StoreStateMachine } from '../../../../src/ts/store/host/state/state_machine.js';
 import { NO_HISTORY, type RetentionLimits, retain } from '../../../../src/ts/store/numbered/retention/retention.js';
 import { Timeline } from '../../../../src/ts/store/shared/timeline.js';
-import { encodeAdd, encodeCursors } from '../../../../src/ts/store/state/command.js';
-import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
 import { like } from '../../../support/like.js';
 import { addBody, testItem } from '../../requests.js';
 

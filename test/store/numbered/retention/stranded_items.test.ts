@@ -8,14 +8,14 @@ import { join } from 'node:path';
 import test from 'ava';
 import { storeTool } from '../../../../src/ts/cli/store_tool.js';
 import { commandsIn } from '../../../../src/ts/paxos/driver/recovery.js';
-import type { StoreView } from '../../../../src/ts/store/config/store_view.js';
+import type { StoreView } from '../../../../src/ts/store/host/config/store_view.js';
+import { encodeAdd, encodeCursors } from '../../../../src/ts/store/host/state/command.js';
+import { type QueueState, StoreStateMachine } from '../../../../src/ts/store/host/state/state_machine.js';
 import { NO_HISTORY, retain } from '../../../../src/ts/store/numbered/retention/retention.js';
 import {
   StrandedItems,
   UNSUBSCRIBED_RETENTION_MS,
 } from '../../../../src/ts/store/numbered/retention/stranded_items.js';
-import { encodeAdd, encodeCursors } from '../../../../src/ts/store/state/command.js';
-import { type QueueState, StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
 import { like } from '../../../support/like.js';
 import { MemoryLog } from '../../../support/memory_log.js';
 import { Caller } from '../../caller.js';

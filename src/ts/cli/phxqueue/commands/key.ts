@@ -77,7 +77,7 @@ export function register(program: Command): void {
     )
     .option('--json', 'Print JSON for scripts.')
     .action(async (options: { data: string; json?: boolean }) => {
-      const { requestAdminKey } = await import('../../../store/keys/key_recovery.js');
+      const { requestAdminKey } = await import('../../../store/cluster/keys/key_recovery.js');
       printSecret(options, await requestAdminKey(options.data, RECOVER_TIMEOUT_MS));
     });
 }

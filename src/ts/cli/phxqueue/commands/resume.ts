@@ -5,7 +5,7 @@ import { cleanPath } from '../../../common/options/typed_values.js';
 import { UsageError } from '../../../common/options/usage_error.js';
 import { formatCount } from '../../../common/text/count_text.js';
 import { PhxQueueError } from '../../../sdk/base/errors.js';
-import type { NameInQueue, PausedList } from '../../../store/backup/pause.js';
+import type { NameInQueue, PausedList } from '../../../store/host/backup/pause.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, findCommand } from '../command.js';
 import { readOptionFile } from '../input.js';

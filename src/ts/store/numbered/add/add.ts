@@ -12,11 +12,11 @@ import { ItemScan, scanAddRequest } from '../../../protocol/add_request.js';
 import { scanAddSequences } from '../../../protocol/add_sequences.js';
 import { RetCode } from '../../../protocol/ret_code.js';
 import { proposalRefusal } from '../../../replica/leadership/mastership.js';
-import { overlaps, type StoreView } from '../../config/store_view.js';
+import { overlaps, type StoreView } from '../../host/config/store_view.js';
+import { encodeAdd } from '../../host/state/command.js';
 import { checkDestination, checkMaster, type Refusal, refusal } from '../../shared/admission.js';
 import { groupOfQueue } from '../../shared/paxos_group.js';
 import type { ProposeGate } from '../../shared/propose_gate.js';
-import { encodeAdd } from '../../state/command.js';
 import type { AddCheck, AddChecker } from './add_check.js';
 import type { AddResult } from './apply_add.js';
 

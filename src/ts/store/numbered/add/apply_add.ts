@@ -4,11 +4,11 @@ import { viewOf } from '../../../common/encoding/data_view.js';
 import { assert } from '../../../errors.js';
 import { type ItemRanges, scanAddRequest } from '../../../protocol/add_request.js';
 import { type AddSequences, scanAddSequences } from '../../../protocol/add_sequences.js';
+import type { AddCommand } from '../../host/state/command.js';
+import type { GroupState } from '../../host/state/group_state.js';
+import type { QueueState, StoreStateMachine } from '../../host/state/state_machine.js';
 import { CURSOR_NONE } from '../../shared/cursor.js';
 import { itemChecksum } from '../../shared/item_checksum.js';
-import type { AddCommand } from '../../state/command.js';
-import type { GroupState } from '../../state/group_state.js';
-import type { QueueState, StoreStateMachine } from '../../state/state_machine.js';
 
 /** The result that the proposer of an ADD receives. */
 export interface AddResult {

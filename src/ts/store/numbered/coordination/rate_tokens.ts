@@ -7,7 +7,7 @@ import { TokenBucket, type Tokens } from '../../../common/throttling/token_bucke
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import type { TakeTokensRequest } from '../../../protocol/messages.js';
 import { RetCode } from '../../../protocol/ret_code.js';
-import type { StoreView } from '../../config/store_view.js';
+import type { StoreView } from '../../host/config/store_view.js';
 import { checkDestination, checkMaster, type Refusal, refusal } from '../../shared/admission.js';
 import { groupOfQueue } from '../../shared/paxos_group.js';
 

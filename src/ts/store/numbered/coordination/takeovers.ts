@@ -9,7 +9,7 @@ import {
 } from '../../../protocol/messages.js';
 import { RetCode } from '../../../protocol/ret_code.js';
 import { ConsumerRing } from '../../../protocol/ring.js';
-import type { StoreView } from '../../config/store_view.js';
+import type { StoreView } from '../../host/config/store_view.js';
 import { type Refusal, refusal } from '../../shared/admission.js';
 import { groupOfQueue } from '../../shared/paxos_group.js';
 import { CONSUMER_GROUP_MAX } from '../queue/cursors.js';

@@ -2,8 +2,8 @@
  * This folder implements dead letters: items that a consumer group has given up on after its last retry. A consumer
  * buries such an item in the store, where an operator can list, read and drop it.
  */
-import type { Feature } from '../../state/feature.js';
-import type { GroupState } from '../../state/group_state.js';
+import type { Feature } from '../../host/state/feature.js';
+import type { GroupState } from '../../host/state/group_state.js';
 import { BURY_FORMAT, type BuryCommand, DROP_FORMAT, type DropCommand } from './command.js';
 import { GroupDeadLetters } from './state.js';
 

@@ -5,11 +5,11 @@ import { type DeadLetter, decode, encode, type Init } from '../../../protocol/me
 import { RetCode } from '../../../protocol/ret_code.js';
 import { proposalRefusal } from '../../../replica/leadership/mastership.js';
 import type { RpcAnswer } from '../../../rpc/server/server.js';
-import type { StoreView } from '../../config/store_view.js';
+import type { StoreView } from '../../host/config/store_view.js';
+import type { StoreStateMachine } from '../../host/state/state_machine.js';
 import { checkDestination, checkMaster, type Refusal, refusal } from '../../shared/admission.js';
 import { groupOfQueue } from '../../shared/paxos_group.js';
 import { storeTime } from '../../shared/store_time.js';
-import type { StoreStateMachine } from '../../state/state_machine.js';
 import { CONSUMER_GROUP_MAX } from '../queue/cursors.js';
 import { refusalReply } from '../reply.js';
 import { type BuriedItem, DEAD_LETTERS_PER_COMMAND_MAX, encodeBury, encodeDrop } from './command.js';

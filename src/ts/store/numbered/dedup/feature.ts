@@ -3,8 +3,8 @@
  * item that is sent again after a lost reply, and does not append it twice.
  */
 
+import type { Feature } from '../../host/state/feature.js';
 import { GroupSequences } from '../../shared/producer_sequences.js';
-import type { Feature } from '../../state/feature.js';
 
 /** Registers the snapshot section "sequences". Deduplication has no command: ADD and DELAY update its state. */
 export const DEDUP_FEATURE: Feature<GroupSequences> = {

@@ -3,9 +3,9 @@
  * master (releaser.ts) proposes an ADD that moves them into the queue, and only then do they get cursors.
  */
 import { assert } from '../../../errors.js';
-import type { Feature } from '../../state/feature.js';
-import type { GroupState } from '../../state/group_state.js';
-import type { StoreStateMachine } from '../../state/state_machine.js';
+import type { Feature } from '../../host/state/feature.js';
+import type { GroupState } from '../../host/state/group_state.js';
+import type { StoreStateMachine } from '../../host/state/state_machine.js';
 import { DELAY_FORMAT, type DelayCommand, type ItemToDelay } from './command.js';
 import { GroupDelayed } from './state.js';
 

@@ -5,9 +5,9 @@ import { PhxError } from '../../../errors.js';
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import { itemPrefix } from '../../../protocol/item_prefix.js';
 import { encode } from '../../../protocol/messages.js';
-import type { StoreView } from '../../config/store_view.js';
-import { encodeRelease } from '../../state/command.js';
-import type { StoreStateMachine } from '../../state/state_machine.js';
+import type { StoreView } from '../../host/config/store_view.js';
+import { encodeRelease } from '../../host/state/command.js';
+import type { StoreStateMachine } from '../../host/state/state_machine.js';
 import { DELAY_FEATURE } from './feature.js';
 import type { DelayedItem } from './state.js';
 

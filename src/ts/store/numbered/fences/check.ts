@@ -9,8 +9,8 @@ import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import type { GetRequest } from '../../../protocol/messages.js';
 import { RetCode } from '../../../protocol/ret_code.js';
 import { proposalRefusal, type Refusal, refusal } from '../../../replica/leadership/mastership.js';
+import type { StoreStateMachine } from '../../host/state/state_machine.js';
 import { groupOfQueue } from '../../shared/paxos_group.js';
-import type { StoreStateMachine } from '../../state/state_machine.js';
 import { encodeFence } from './command.js';
 import { FENCES_FEATURE } from './feature.js';
 

@@ -2,7 +2,7 @@
  * This folder implements fencing tokens, which stop a consumer that has lost a queue's lock from fetching or
  * acknowledging items. The token is the version of the lock, and the store replicates the highest token it has seen.
  */
-import type { Feature } from '../../state/feature.js';
+import type { Feature } from '../../host/state/feature.js';
 import { FENCE_FORMAT, type FenceCommand } from './command.js';
 import { GroupFences } from './state.js';
 

@@ -8,7 +8,7 @@
  * using locks. Each replica resets only the Paxos groups that it leads, so a client must call every replica.
  */
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
-import type { StoreStateMachine } from '../../state/state_machine.js';
+import type { StoreStateMachine } from '../../host/state/state_machine.js';
 import { encodeFence, FENCES_MAX, type Fence } from './command.js';
 import { FENCES_FEATURE } from './feature.js';
 

@@ -1,7 +1,7 @@
 import { assert } from '../../../errors.js';
 import { commandsIn } from '../../../paxos/driver/recovery.js';
 import type { Command } from '../../../paxos/replicated_log.js';
-import { CommandKind, decodeCommand } from '../../state/command.js';
+import { CommandKind, decodeCommand } from '../../host/state/command.js';
 
 /**
  * Looks up when items were appended, by the clock of the replica that proposed them. The time is in the ADD command

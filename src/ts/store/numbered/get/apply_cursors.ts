@@ -1,9 +1,9 @@
 /** Applies the CURSORS command. Every replica runs this code, so it may not depend on a clock or on configuration. */
 import { assert } from '../../../errors.js';
+import type { CursorsCommand } from '../../host/state/command.js';
+import type { GroupState } from '../../host/state/group_state.js';
+import type { StoreStateMachine } from '../../host/state/state_machine.js';
 import { CURSOR_NONE } from '../../shared/cursor.js';
-import type { CursorsCommand } from '../../state/command.js';
-import type { GroupState } from '../../state/group_state.js';
-import type { StoreStateMachine } from '../../state/state_machine.js';
 
 /** Raises the replicated cursors of the consumer groups that a CURSORS command names. */
 export function applyCursors(machine: StoreStateMachine, group: GroupState, command: CursorsCommand): null {

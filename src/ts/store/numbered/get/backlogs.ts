@@ -1,5 +1,5 @@
-import type { StoreView } from '../../config/store_view.js';
-import type { StoreStateMachine } from '../../state/state_machine.js';
+import type { StoreView } from '../../host/config/store_view.js';
+import type { StoreStateMachine } from '../../host/state/state_machine.js';
 import type { StrandedItems } from '../retention/stranded_items.js';
 
 /** The number of items of a queue that a consumer group has not acknowledged. */

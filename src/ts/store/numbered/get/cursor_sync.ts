@@ -1,6 +1,6 @@
 import { PhxError } from '../../../errors.js';
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
-import { CURSOR_UPDATES_MAX, type CursorUpdate, encodeCursors } from '../../state/command.js';
+import { CURSOR_UPDATES_MAX, type CursorUpdate, encodeCursors } from '../../host/state/command.js';
 import type { DeliveryMark } from '../reconciliation/consumer_ledger.js';
 
 /** The timer API of {@link CursorSync}. Tests replace it. */

@@ -12,12 +12,12 @@ import { type GetRequest, type Init, type Session, SessionState } from '../../..
 import { RetCode } from '../../../protocol/ret_code.js';
 import { proposalRefusal } from '../../../replica/leadership/mastership.js';
 import type { RpcCaller } from '../../../rpc/server/connection.js';
-import type { StoreView } from '../../config/store_view.js';
+import type { StoreView } from '../../host/config/store_view.js';
+import { encodeCursors } from '../../host/state/command.js';
+import type { QueueState, StoreStateMachine } from '../../host/state/state_machine.js';
 import { checkDestination, checkMaster, type Refusal, refusal } from '../../shared/admission.js';
 import { CURSOR_NONE, cursorFromWire } from '../../shared/cursor.js';
 import { groupOfQueue } from '../../shared/paxos_group.js';
-import { encodeCursors } from '../../state/command.js';
-import type { QueueState, StoreStateMachine } from '../../state/state_machine.js';
 import type { Sessions } from '../coordination/sessions.js';
 import type { Takeovers } from '../coordination/takeovers.js';
 import { checkFence, passFence } from '../fences/check.js';

@@ -5,10 +5,10 @@
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import type { GetRequest } from '../../../protocol/messages.js';
 import { RetCode } from '../../../protocol/ret_code.js';
-import type { StoreView } from '../../config/store_view.js';
+import type { StoreView } from '../../host/config/store_view.js';
+import type { StoreStateMachine } from '../../host/state/state_machine.js';
 import { checkStore, type Refusal, refusal } from '../../shared/admission.js';
 import { startFromWire } from '../../shared/cursor.js';
-import type { StoreStateMachine } from '../../state/state_machine.js';
 import { type ReadResult, readQueue } from './read_queue.js';
 
 /** Reads up to `limit` items after `next_cursor_id`, for any consumer group. Rejects with PhxError LOG_CORRUPT. */

@@ -3,7 +3,7 @@
  * that a change of master repeats none of its finished items. A cursor that passes the items, or a replay, discards it.
  */
 import { levelOf } from '../../../common/queue_api/feature_levels.js';
-import type { Feature } from '../../state/feature.js';
+import type { Feature } from '../../host/state/feature.js';
 import { PROGRESS_FORMAT, type ProgressCommand } from './command.js';
 import { GroupProgress } from './state.js';
 

@@ -3,8 +3,9 @@
  * items appended to it, held in the queue's `ledger`. At each AUDIT command, all replicas record their digests. The
  * next AUDIT carries the digests that its proposer recorded, and every replica compares them with its own.
  */
+
+import type { QueueState } from '../../host/state/state_machine.js';
 import { type Digest, sameDigest } from '../../shared/digest.js';
-import type { QueueState } from '../../state/state_machine.js';
 import type { AuditCommand, AuditEntry } from './command.js';
 import type { LedgerSnapshot, ReconciliationSnapshot } from './section.js';
 

@@ -8,8 +8,8 @@
  * `about` is the instance of the AUDIT at which the proposer recorded these digests, or 0 if there was none.
  */
 import { assert } from '../../../errors.js';
+import type { CommandFormat } from '../../host/state/feature.js';
 import type { Digest } from '../../shared/digest.js';
-import type { CommandFormat } from '../../state/feature.js';
 
 export const AUDIT_KIND = 3;
 const VERSION = 1;

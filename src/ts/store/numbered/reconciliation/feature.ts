@@ -4,7 +4,7 @@
  * of its consumer groups has a delivery digest, computed from the Get replies. The two must be equal at every cursor.
  * AUDIT commands also compare the append digests of the replicas with each other.
  */
-import type { Feature } from '../../state/feature.js';
+import type { Feature } from '../../host/state/feature.js';
 import { GroupAudits } from './audits.js';
 import { AUDIT_FORMAT, type AuditCommand } from './command.js';
 import { decodeReconciliation, encodeReconciliation } from './section.js';

@@ -1,7 +1,7 @@
 import { Counter, Gauge, type Registry } from 'prom-client';
 import { scrapedCounter } from '../../../ops/metrics.js';
+import type { StoreStateMachine } from '../../host/state/state_machine.js';
 import type { FindingKind } from '../../shared/findings.js';
-import type { StoreStateMachine } from '../../state/state_machine.js';
 import type { Reconciler } from './reconciler.js';
 import { totalsOf } from './report.js';
 

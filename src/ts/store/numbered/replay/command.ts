@@ -8,8 +8,8 @@
  * requested by RPC. retention/absent_groups.ts also uses REPLAY, to record polls and to expire items.
  */
 import { assert } from '../../../errors.js';
+import type { CommandFormat } from '../../host/state/feature.js';
 import type { Digest } from '../../shared/digest.js';
-import type { CommandFormat } from '../../state/feature.js';
 
 export const REPLAY_KIND = 4;
 const VERSION = 1;

@@ -3,9 +3,9 @@
  * operator requests a replay through the `Replay` RPC or with a `replay_infos` entry in the configuration.
  */
 import { assert } from '../../../errors.js';
-import type { Feature } from '../../state/feature.js';
-import type { GroupState } from '../../state/group_state.js';
-import type { StoreStateMachine } from '../../state/state_machine.js';
+import type { Feature } from '../../host/state/feature.js';
+import type { GroupState } from '../../host/state/group_state.js';
+import type { StoreStateMachine } from '../../host/state/state_machine.js';
 import { REPLAY_FORMAT, type ReplayCommand } from './command.js';
 import { GroupReplays } from './state.js';
 

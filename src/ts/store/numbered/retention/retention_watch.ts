@@ -2,7 +2,7 @@ import { Counter, Gauge, type Registry } from 'prom-client';
 import type { Logger } from '../../../common/diagnostics/logger.js';
 import type { Topic } from '../../../config/schema.js';
 import { scrapedCounter } from '../../../ops/metrics.js';
-import type { StoreStateMachine } from '../../state/state_machine.js';
+import type { StoreStateMachine } from '../../host/state/state_machine.js';
 import { type RetentionContext, type RetentionLimits, type RetentionResult, retain } from './retention.js';
 import type { StrandedItems } from './stranded_items.js';
 

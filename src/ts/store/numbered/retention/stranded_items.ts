@@ -21,9 +21,9 @@
 import { PhxError } from '../../../errors.js';
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import type { ItemScan } from '../../../protocol/add_request.js';
-import type { StoreView } from '../../config/store_view.js';
+import type { StoreView } from '../../host/config/store_view.js';
+import type { QueueState, StoreStateMachine } from '../../host/state/state_machine.js';
 import { CURSOR_NONE } from '../../shared/cursor.js';
-import type { QueueState, StoreStateMachine } from '../../state/state_machine.js';
 import { readQueue } from '../get/read_queue.js';
 import { firstReadable } from '../get/retained_range.js';
 import { CONSUMER_GROUP_MAX } from '../queue/cursors.js';

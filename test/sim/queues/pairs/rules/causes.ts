@@ -1,8 +1,8 @@
 /** Nothing ends or repeats without a cause, and every operation has the effect that the manual gives it. */
 
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
-import type { AckOutcomes } from '../../../../../src/ts/store/named/replicated/forwarding/ack_with_sends.js';
-import { tenantOf } from '../../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
+import type { AckOutcomes } from '../../../../../src/ts/store/features/forwarding/state/ack_with_sends.js';
+import { tenantOf } from '../../../../../src/ts/store/queue/lanes/lane.js';
 import type { Operation } from '../coverage.js';
 import type { Change, Observer } from '../observer.js';
 import { describe, type Job, messageOf, placeOf } from '../view.js';

@@ -1,5 +1,5 @@
 /** The order of keys, the limits of tenants, and the counts. */
-import { groupStats } from '../../../../../src/ts/store/named/master/methods/stats.js';
+import { groupStats } from '../../../../../src/ts/store/delivery/admin/stats.js';
 import type { Change, Observer } from '../observer.js';
 import { type Job, messageOf, placeOf, shareKey, type View } from '../view.js';
 

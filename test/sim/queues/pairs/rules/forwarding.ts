@@ -1,7 +1,7 @@
 /** Waiting sends, runs of schedules and dead letters arrive exactly once. Only a restore may repeat them. */
 import { decode } from '../../../../../src/ts/protocol/messages.js';
 import { formatMessageId } from '../../../../../src/ts/protocol/queues/ids.js';
-import type { AckOutcomes } from '../../../../../src/ts/store/named/replicated/forwarding/ack_with_sends.js';
+import type { AckOutcomes } from '../../../../../src/ts/store/features/forwarding/state/ack_with_sends.js';
 import type { Change, Observer } from '../observer.js';
 import { type Job, placeOf } from '../view.js';
 

@@ -1,5 +1,5 @@
 /** With stable keys, a replay takes dead letters and keeps signals, and only `new_keys` changes a message's keys. */
-import { isTimeout, type Signal } from '../../../../../src/ts/store/named/replicated/workflows/journal_rows.js';
+import { isTimeout, type Signal } from '../../../../../src/ts/store/features/workflows/state/journal_rows.js';
 import type { Change, Observer } from '../observer.js';
 import type { Job } from '../view.js';
 import { replays } from './causes.js';

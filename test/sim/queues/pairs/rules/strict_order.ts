@@ -6,8 +6,8 @@
 
 import { hasFeature } from '../../../../../src/ts/common/queue_api/feature_levels.js';
 import { StrictOrder } from '../../../../../src/ts/protocol/queues/strict_order.js';
-import { tenantOf } from '../../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
-import type { LeaseGroup } from '../../../../../src/ts/store/named/replicated/leases/lease_group.js';
+import { tenantOf } from '../../../../../src/ts/store/queue/lanes/lane.js';
+import type { LeaseGroup } from '../../../../../src/ts/store/queue/lease_group.js';
 import { headerOf } from '../../../../store/named/schedules/fixture.js';
 import { mayBlock } from '../../strict_order.js';
 import type { Change, Observer } from '../observer.js';

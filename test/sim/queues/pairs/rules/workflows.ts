@@ -1,7 +1,7 @@
 /** Journals last as long as they must, joins count the first outcome of each child, and no wake-up is lost. */
 import { decode } from '../../../../../src/ts/protocol/messages.js';
 import { hasOutcome } from '../../../../../src/ts/protocol/queues/workflows.js';
-import { isUnread } from '../../../../../src/ts/store/named/replicated/workflows/journal_rows.js';
+import { isUnread } from '../../../../../src/ts/store/features/workflows/state/journal_rows.js';
 import type { Facts } from '../facts.js';
 import type { Change, Observer } from '../observer.js';
 import { type Job, placeOf } from '../view.js';

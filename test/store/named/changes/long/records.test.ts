@@ -1,6 +1,6 @@
 /** Exceeds the limit on the records of administrative requests, on a store in virtual time. */
 import test from 'ava';
-import { CHANGE_RECORDS_MAX } from '../../../../../src/ts/store/named/replicated/changes/records.js';
+import { CHANGE_RECORDS_MAX } from '../../../../../src/ts/store/host/changes/records.js';
 import { like } from '../../../../support/like.js';
 import { start } from '../records_setup.js';
 

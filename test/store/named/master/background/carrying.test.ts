@@ -1,8 +1,8 @@
 /** When, in which commands and how fast old records are carried forward, in a store that allows little garbage. */
 import test, { type ExecutionContext } from 'ava';
 import { FIRST_PARTITION_NUMBER } from '../../../../../src/ts/protocol/queues/limits.js';
-import { targetOf } from '../../../../../src/ts/store/named/context.js';
-import type { MasterLimits } from '../../../../../src/ts/store/named/master/limits.js';
+import { targetOf } from '../../../../../src/ts/store/host/context.js';
+import type { MasterLimits } from '../../../../../src/ts/store/host/limits.js';
 import { KIB, MIB, startVirtual, type VirtualStore } from '../../../../support/virtual_store.js';
 import { sendAll } from '../../fixture.js';
 import { gapsBetween, restartWith, SWEEP_MS, warningsOf } from './fixture.js';

@@ -7,9 +7,9 @@ import { LateAttemptError } from '../../../../../src/ts/protocol/queues/change_s
 import { QueueError } from '../../../../../src/ts/protocol/queues/errors.js';
 import { EntryState } from '../../../../../src/ts/protocol/queues/methods.js';
 import { settingsOf, toPatch } from '../../../../../src/ts/protocol/queues/settings.js';
-import { RefusalError } from '../../../../../src/ts/store/named/context.js';
-import { CatalogMaster, requireQueue } from '../../../../../src/ts/store/named/master/background/catalog_master.js';
-import type { Directory } from '../../../../../src/ts/store/named/master/catalog/directory.js';
+import { CatalogMaster, requireQueue } from '../../../../../src/ts/store/cluster/catalog/master/catalog_master.js';
+import type { Directory } from '../../../../../src/ts/store/cluster/catalog/master/directory.js';
+import { RefusalError } from '../../../../../src/ts/store/host/context.js';
 import { QueueConnection } from '../../../../../src/ts/store_client/queues/connection/connection.js';
 import { like } from '../../../../support/like.js';
 import { startVirtual } from '../../../../support/virtual_store.js';

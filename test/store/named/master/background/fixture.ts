@@ -1,7 +1,7 @@
 /** Observes the calls, timers and warnings of a virtual store's background work. */
-import type { NamedQueuesOptions } from '../../../../../src/ts/store/named/context.js';
-import { MASTER_LIMITS, type MasterLimits } from '../../../../../src/ts/store/named/master/limits.js';
-import { NamedQueues } from '../../../../../src/ts/store/named/named_queues.js';
+import type { NamedQueuesOptions } from '../../../../../src/ts/store/host/context.js';
+import { MASTER_LIMITS, type MasterLimits } from '../../../../../src/ts/store/host/limits.js';
+import { NamedQueues } from '../../../../../src/ts/store/host/named_queues.js';
 import type { VirtualClock } from '../../../../support/virtual_clock.js';
 import type { VirtualCluster, VirtualStore } from '../../../../support/virtual_store.js';
 

@@ -1,5 +1,5 @@
 import test, { type ExecutionContext } from 'ava';
-import { SEND_STATE_BYTES_MAX } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
+import { SEND_STATE_BYTES_MAX } from '../../../../../src/ts/store/queue/limits.js';
 import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { like } from '../../../../support/like.js';
 import { countSends, holdSends, startVirtual } from '../../../../support/virtual_store.js';

@@ -4,7 +4,7 @@ import test from 'ava';
 import { decode, encode } from '../../../../../src/ts/protocol/messages.js';
 import { StrictOrder } from '../../../../../src/ts/protocol/queues/strict_order.js';
 import { RpcClient } from '../../../../../src/ts/rpc/client/client.js';
-import { Ledger } from '../../../../../src/ts/store/named/replicated/leases/ledger.js';
+import { Ledger } from '../../../../../src/ts/store/queue/tables/ledger.js';
 import { like } from '../../../../support/like.js';
 import { TEST_TIMEOUT_MS } from '../../../../support/waiting.js';
 import { message, receiptsOf, receiveAll, sendAll, startQueues } from '../../fixture.js';

@@ -4,8 +4,8 @@ import type { Init, PartitionsResponse, QueueEntry } from '../../../../../src/ts
 import { QueueError } from '../../../../../src/ts/protocol/queues/errors.js';
 import { FIRST_PARTITION_NUMBER } from '../../../../../src/ts/protocol/queues/limits.js';
 import { INITIAL_STORE_LIST, type ListedStore } from '../../../../../src/ts/protocol/store_list.js';
-import { encodeCatalogCommand } from '../../../../../src/ts/store/named/replicated/catalog/feature.js';
-import { encodeStoreListCommand } from '../../../../../src/ts/store/named/replicated/catalog/store_list.js';
+import { encodeCatalogCommand } from '../../../../../src/ts/store/cluster/catalog/state/feature.js';
+import { encodeStoreListCommand } from '../../../../../src/ts/store/cluster/catalog/state/store_list.js';
 import { startVirtual } from '../../../../support/virtual_store.js';
 import { depose, recordCalls, SWEEP_MS, warningsOf } from './fixture.js';
 

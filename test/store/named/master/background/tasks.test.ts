@@ -4,9 +4,9 @@ import { QueueError } from '../../../../../src/ts/protocol/queues/errors.js';
 import { MovedError, placementAt } from '../../../../../src/ts/protocol/queues/placement.js';
 import { RetCode } from '../../../../../src/ts/protocol/ret_code.js';
 import { refusal } from '../../../../../src/ts/replica/leadership/mastership.js';
-import { RefusalError } from '../../../../../src/ts/store/named/context.js';
-import { BackgroundTasks, RETRY_PAUSE_MS } from '../../../../../src/ts/store/named/master/background/background.js';
-import { SuspendedError } from '../../../../../src/ts/store/named/replicated/moves/placements.js';
+import { SuspendedError } from '../../../../../src/ts/store/cluster/moves/state/placements.js';
+import { RefusalError } from '../../../../../src/ts/store/host/context.js';
+import { BackgroundTasks, RETRY_PAUSE_MS } from '../../../../../src/ts/store/host/upkeep/background.js';
 import { startVirtual } from '../../../../support/virtual_store.js';
 import { warningsOf } from './fixture.js';
 

@@ -1,6 +1,6 @@
 import test from 'ava';
-import { targetOf } from '../../../../../src/ts/store/named/context.js';
-import { historyBytes } from '../../../../../src/ts/store/named/replicated/leases/history.js';
+import { historyBytes } from '../../../../../src/ts/store/features/history/state/history.js';
+import { targetOf } from '../../../../../src/ts/store/host/context.js';
 import { like } from '../../../../support/like.js';
 import { KIB, MIB, startVirtual } from '../../../../support/virtual_store.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from '../../fixture.js';

@@ -1,9 +1,9 @@
 /** The ticker's one timer, and the ticks that a sweep adds, repeats or leaves out. */
 import test from 'ava';
 import { PhxError } from '../../../../../src/ts/errors.js';
-import { targetOf } from '../../../../../src/ts/store/named/context.js';
-import { Ticker } from '../../../../../src/ts/store/named/master/background/ticker.js';
-import { historyBytes } from '../../../../../src/ts/store/named/replicated/leases/history.js';
+import { historyBytes } from '../../../../../src/ts/store/features/history/state/history.js';
+import { targetOf } from '../../../../../src/ts/store/host/context.js';
+import { Ticker } from '../../../../../src/ts/store/host/upkeep/ticker.js';
 import { KIB, startVirtual, type VirtualStore } from '../../../../support/virtual_store.js';
 import { message, receiptsOf, sendAll } from '../../fixture.js';
 import { definitionOf } from '../../schedules/fixture.js';

@@ -3,7 +3,7 @@ import test from 'ava';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { GroupEntry, Init, QueueEntry } from '../../../../../src/ts/protocol/messages.js';
 import { EntryState } from '../../../../../src/ts/protocol/queues/methods.js';
-import { FullDiskAllowance } from '../../../../../src/ts/store/named/master/catalog/allowance.js';
+import { FullDiskAllowance } from '../../../../../src/ts/store/cluster/catalog/master/allowance.js';
 
 const ALLOWANCE_BYTES = 1024 * 1024;
 const FULL = { message: /the disks of the store are full/ };

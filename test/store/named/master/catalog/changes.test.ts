@@ -5,7 +5,6 @@ import type { QueueEntry, QueueSettings } from '../../../../../src/ts/protocol/m
 import { GROUPS_MAX, PUB_PARTITIONS_MAX } from '../../../../../src/ts/protocol/queues/limits.js';
 import { EntryState } from '../../../../../src/ts/protocol/queues/methods.js';
 import { DEFAULT_SETTINGS, toPatch } from '../../../../../src/ts/protocol/queues/settings.js';
-import type { PubView } from '../../../../../src/ts/store/config/queue_view.js';
 import {
   createQueue,
   deleteGroup,
@@ -16,10 +15,11 @@ import {
   putGroup,
   TOTAL_PARTITIONS_MAX,
   updateQueue,
-} from '../../../../../src/ts/store/named/master/catalog/changes.js';
-import { blankEntry, Directory } from '../../../../../src/ts/store/named/master/catalog/directory.js';
-import { revokeKey } from '../../../../../src/ts/store/named/master/catalog/key_changes.js';
-import { Catalog } from '../../../../../src/ts/store/named/replicated/catalog/state.js';
+} from '../../../../../src/ts/store/cluster/catalog/master/changes.js';
+import { blankEntry, Directory } from '../../../../../src/ts/store/cluster/catalog/master/directory.js';
+import { revokeKey } from '../../../../../src/ts/store/cluster/catalog/master/key_changes.js';
+import { Catalog } from '../../../../../src/ts/store/cluster/catalog/state/state.js';
+import type { PubView } from '../../../../../src/ts/store/host/config/queue_view.js';
 import { like } from '../../../../support/like.js';
 
 const addresses = (length: number) => Array.from({ length }, (_, queue_id) => ({ store_id: 1, queue_id }));

@@ -1,8 +1,8 @@
 /** Which stores get the partitions of a new queue. */
 import test from 'ava';
 import { INITIAL_STORE_LIST, type StoreList } from '../../../../../src/ts/protocol/store_list.js';
-import { placePartitions, storesForQueue } from '../../../../../src/ts/store/named/master/catalog/placement.js';
-import { Catalog } from '../../../../../src/ts/store/named/replicated/catalog/state.js';
+import { placePartitions, storesForQueue } from '../../../../../src/ts/store/cluster/catalog/master/placement.js';
+import { Catalog } from '../../../../../src/ts/store/cluster/catalog/state/state.js';
 import { like } from '../../../../support/like.js';
 
 /** The stores 1, 2 and so on, with these scales. */

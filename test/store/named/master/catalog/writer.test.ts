@@ -1,8 +1,8 @@
 /** Changes of the catalog that share a command. */
 import test from 'ava';
 import { hasReason } from '../../../../../src/ts/protocol/queues/errors.js';
-import { AfterGapMachine } from '../../../../../src/ts/store/backup/after_gap.js';
-import { encodeCatalogCommand } from '../../../../../src/ts/store/named/replicated/catalog/feature.js';
+import { encodeCatalogCommand } from '../../../../../src/ts/store/cluster/catalog/state/feature.js';
+import { AfterGapMachine } from '../../../../../src/ts/store/host/backup/after_gap.js';
 import { CATALOG, callService, startMaster } from '../fixture.js';
 
 const NAMES = Array.from({ length: 40 }, (_, number) => `queue-${number}`);

@@ -12,8 +12,8 @@ import {
   PARTITIONS_MAX,
 } from '../../../../../src/ts/protocol/queues/limits.js';
 import { type ArgumentsOf, SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
-import { checkWaitingSend } from '../../../../../src/ts/store/named/master/forwarding/waiting_send_methods.js';
-import { STATE_BYTES_MAX } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
+import { checkWaitingSend } from '../../../../../src/ts/store/features/forwarding/master/waiting_send_methods.js';
+import { STATE_BYTES_MAX } from '../../../../../src/ts/store/queue/limits.js';
 import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { NO_REQUEST_FIELDS } from '../../../../../src/ts/store_client/queues/settling/ack_sends.js';
 import { like } from '../../../../support/like.js';

@@ -2,9 +2,9 @@
 import type { ExecutionContext } from 'ava';
 import { decode, type Init, type PartitionCommand, type Settlement } from '../../../../../src/ts/protocol/messages.js';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
-import { MASTER_LIMITS, type MasterLimits } from '../../../../../src/ts/store/named/master/limits.js';
-import { NamedQueues } from '../../../../../src/ts/store/named/named_queues.js';
-import { CommandKind, decodeCommand } from '../../../../../src/ts/store/state/command.js';
+import { MASTER_LIMITS, type MasterLimits } from '../../../../../src/ts/store/host/limits.js';
+import { NamedQueues } from '../../../../../src/ts/store/host/named_queues.js';
+import { CommandKind, decodeCommand } from '../../../../../src/ts/store/host/state/command.js';
 import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import type { VirtualStore } from '../../../../support/virtual_store.js';
 import { startMaster } from '../fixture.js';

@@ -1,6 +1,6 @@
 /** The tokens that one partition holds. ../background/rate_limits.test.ts checks the rate that workers get. */
 import test, { type ExecutionContext } from 'ava';
-import { RateLimits } from '../../../../../src/ts/store/named/master/methods/rate_limits.js';
+import { RateLimits } from '../../../../../src/ts/store/delivery/rate_limits.js';
 import { like } from '../../../../support/like.js';
 import { startMaster } from '../fixture.js';
 

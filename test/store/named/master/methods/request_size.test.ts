@@ -3,7 +3,7 @@ import test from 'ava';
 import { encode } from '../../../../../src/ts/protocol/messages.js';
 import { ACK_SENDS_MAX, BATCH_BYTES_MAX, BATCH_MESSAGES_MAX } from '../../../../../src/ts/protocol/queues/limits.js';
 import type { QueueMethod } from '../../../../../src/ts/protocol/queues/methods.js';
-import { checkRequestSize } from '../../../../../src/ts/store/named/master/methods/request_size.js';
+import { checkRequestSize } from '../../../../../src/ts/store/delivery/request_size.js';
 
 const REQUEST_BYTES_MAX = 128 * 1024;
 const LARGE_TEXT = 'x'.repeat(REQUEST_BYTES_MAX);

@@ -2,7 +2,7 @@
 
 import test, { type ExecutionContext } from 'ava';
 import { PhxError } from '../../../../../src/ts/errors.js';
-import { targetOf } from '../../../../../src/ts/store/named/context.js';
+import { targetOf } from '../../../../../src/ts/store/host/context.js';
 import { message } from '../../fixture.js';
 import { definitionOf } from '../../schedules/fixture.js';
 import { assertRefused, HOUR_MS } from '../../shared_store.js';

@@ -6,7 +6,7 @@ import { BATCH_MESSAGES_MAX, DELAY_MS_MAX } from '../../../../../src/ts/protocol
 import { AT_ONCE_HEADERS_MAX } from '../../../../../src/ts/protocol/queues/many_headers.js';
 import type { ArgumentsOf } from '../../../../../src/ts/protocol/queues/methods.js';
 import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
-import { SEND_WORK_MAX } from '../../../../../src/ts/store/named/master/methods/send_throttle.js';
+import { SEND_WORK_MAX } from '../../../../../src/ts/store/delivery/send_throttle.js';
 import { like } from '../../../../support/like.js';
 import { KIB } from '../../../../support/virtual_store.js';
 import { message } from '../../fixture.js';

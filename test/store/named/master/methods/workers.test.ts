@@ -1,6 +1,6 @@
 /** How long a master remembers the workers that clients report. */
 import test from 'ava';
-import { Workers } from '../../../../../src/ts/store/named/master/methods/workers.js';
+import { Workers } from '../../../../../src/ts/store/delivery/workers.js';
 
 const GROUP = { queue_uid: 1, queue_id: 2, group_id: 3 };
 

@@ -2,9 +2,9 @@
 import type { ExecutionContext } from 'ava';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import { decode, type Move, type MoveCommand } from '../../../../../src/ts/protocol/messages.js';
-import { MASTER_LIMITS, type MasterLimits } from '../../../../../src/ts/store/named/master/limits.js';
-import { NamedQueues } from '../../../../../src/ts/store/named/named_queues.js';
-import type { MoveStep } from '../../../../../src/ts/store/named/replicated/moves/apply.js';
+import type { MoveStep } from '../../../../../src/ts/store/cluster/moves/state/apply.js';
+import { MASTER_LIMITS, type MasterLimits } from '../../../../../src/ts/store/host/limits.js';
+import { NamedQueues } from '../../../../../src/ts/store/host/named_queues.js';
 import { MIB } from '../../../../support/virtual_store.js';
 import { startMoves } from '../../moves/fixture.js';
 import { callService } from '../fixture.js';

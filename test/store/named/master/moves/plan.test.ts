@@ -4,12 +4,12 @@ import { TIME_DIFFERENCE_MS_MAX } from '../../../../../src/ts/common/time/clock_
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { Init, QueueEntry, StartMovesRequest } from '../../../../../src/ts/protocol/messages.js';
 import { EntryState } from '../../../../../src/ts/protocol/queues/methods.js';
-import type { Directory } from '../../../../../src/ts/store/named/master/catalog/directory.js';
-import { checkTimes } from '../../../../../src/ts/store/named/master/moves/copies.js';
-import { planMoves, withNewRate } from '../../../../../src/ts/store/named/master/moves/plan.js';
-import { checkFit } from '../../../../../src/ts/store/named/master/moves/room.js';
-import { MoveList } from '../../../../../src/ts/store/named/replicated/catalog/move_list.js';
-import type { Catalog } from '../../../../../src/ts/store/named/replicated/catalog/state.js';
+import type { Directory } from '../../../../../src/ts/store/cluster/catalog/master/directory.js';
+import { MoveList } from '../../../../../src/ts/store/cluster/catalog/state/move_list.js';
+import type { Catalog } from '../../../../../src/ts/store/cluster/catalog/state/state.js';
+import { checkTimes } from '../../../../../src/ts/store/cluster/moves/master/copies.js';
+import { planMoves, withNewRate } from '../../../../../src/ts/store/cluster/moves/master/plan.js';
+import { checkFit } from '../../../../../src/ts/store/cluster/moves/master/room.js';
 
 /** A queue with one partition in each of the listed stores. */
 function queueIn(name: string, stores: number[], fields: Init<QueueEntry> = {}): QueueEntry {

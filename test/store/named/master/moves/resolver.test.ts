@@ -4,7 +4,7 @@ import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { Init, LocateResponse } from '../../../../../src/ts/protocol/messages.js';
 import { QueueError } from '../../../../../src/ts/protocol/queues/errors.js';
 import { placementAt } from '../../../../../src/ts/protocol/queues/placement.js';
-import { CopyResolver } from '../../../../../src/ts/store/named/master/moves/resolver.js';
+import { CopyResolver } from '../../../../../src/ts/store/cluster/moves/master/resolver.js';
 import type { QueueConnection } from '../../../../../src/ts/store_client/queues/connection/connection.js';
 import type { VirtualStore } from '../../../../support/virtual_store.js';
 import { CATALOG, callService, startMaster } from '../fixture.js';

@@ -12,14 +12,14 @@ import type {
   QueueEntry,
 } from '../../../../../src/ts/protocol/messages.js';
 import { QueueError } from '../../../../../src/ts/protocol/queues/errors.js';
-import type { QueueContext } from '../../../../../src/ts/store/named/context.js';
 import type {
   CatalogMaster,
   MovesDecision,
-} from '../../../../../src/ts/store/named/master/background/catalog_master.js';
-import type { CopyAddress } from '../../../../../src/ts/store/named/master/moves/copies.js';
-import { MoveDriver } from '../../../../../src/ts/store/named/master/moves/driver.js';
-import { MoveList } from '../../../../../src/ts/store/named/replicated/catalog/move_list.js';
+} from '../../../../../src/ts/store/cluster/catalog/master/catalog_master.js';
+import { MoveList } from '../../../../../src/ts/store/cluster/catalog/state/move_list.js';
+import type { CopyAddress } from '../../../../../src/ts/store/cluster/moves/master/copies.js';
+import { MoveDriver } from '../../../../../src/ts/store/cluster/moves/master/driver.js';
+import type { QueueContext } from '../../../../../src/ts/store/host/context.js';
 import type { QueueConnection } from '../../../../../src/ts/store_client/queues/connection/connection.js';
 import { VirtualClock } from '../../../../support/virtual_clock.js';
 

@@ -3,7 +3,7 @@ import test from 'ava';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { ClaimPushesRequest, Init } from '../../../../../src/ts/protocol/messages.js';
 import { groupKey, PUSH_ASSIGNMENT_MS } from '../../../../../src/ts/protocol/queues/push.js';
-import { PushAssignments } from '../../../../../src/ts/store/named/master/push/assignments.js';
+import { PushAssignments } from '../../../../../src/ts/store/features/push/master/assignments.js';
 import { like } from '../../../../support/like.js';
 import { startMaster } from '../fixture.js';
 

@@ -3,7 +3,7 @@ import test from 'ava';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { Init, SetPushRequest } from '../../../../../src/ts/protocol/messages.js';
 import { PUSH_GROUPS_MAX } from '../../../../../src/ts/protocol/queues/push.js';
-import { setPush } from '../../../../../src/ts/store/named/master/push/settings_change.js';
+import { setPush } from '../../../../../src/ts/store/features/push/master/settings_change.js';
 import { VirtualClock } from '../../../../support/virtual_clock.js';
 import { startMaster } from '../fixture.js';
 

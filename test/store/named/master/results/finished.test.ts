@@ -2,8 +2,8 @@
 import test, { type ExecutionContext } from 'ava';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { Init, ListMessagesRequest } from '../../../../../src/ts/protocol/messages.js';
-import { placesOf } from '../../../../../src/ts/store/named/master/results/finished_order.js';
-import { historyBytes } from '../../../../../src/ts/store/named/replicated/leases/history.js';
+import { historyBytes } from '../../../../../src/ts/store/features/history/state/history.js';
+import { placesOf } from '../../../../../src/ts/store/features/results/master/finished_order.js';
 import { like } from '../../../../support/like.js';
 import { message, receiptsOf } from '../../fixture.js';
 import { level4Replica } from '../../replicated/leases/fixture.js';

@@ -1,7 +1,7 @@
 /** The master of ../fixture.ts with small limits, and the steps that give a message an outcome. */
 import type { ExecutionContext } from 'ava';
-import { MASTER_LIMITS, type MasterLimits } from '../../../../../src/ts/store/named/master/limits.js';
-import { NamedQueues } from '../../../../../src/ts/store/named/named_queues.js';
+import { MASTER_LIMITS, type MasterLimits } from '../../../../../src/ts/store/host/limits.js';
+import { NamedQueues } from '../../../../../src/ts/store/host/named_queues.js';
 import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { receiptsOf } from '../../fixture.js';
 import { startMaster } from '../fixture.js';

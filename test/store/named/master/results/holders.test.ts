@@ -1,6 +1,6 @@
 /** What a master remembers of the workers that hold leases. */
 import test from 'ava';
-import { Holders } from '../../../../../src/ts/store/named/master/results/holders.js';
+import { Holders } from '../../../../../src/ts/store/delivery/holders.js';
 import { TestQueue } from '../../replicated/leases/fixture.js';
 import { TWO_GROUPS } from '../../replicated/leases/jobs.js';
 

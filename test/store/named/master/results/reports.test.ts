@@ -1,6 +1,6 @@
 /** What a master adds to the status of a message. */
 import test from 'ava';
-import { LEASE_EXPIRED } from '../../../../../src/ts/store/named/master/results/reports.js';
+import { LEASE_EXPIRED } from '../../../../../src/ts/store/features/results/master/reports.js';
 import { like } from '../../../../support/like.js';
 import { message, receiptsOf } from '../../fixture.js';
 import { startJobs } from './fixture.js';

@@ -1,11 +1,6 @@
 /** The histograms of how long messages wait and run. */
 import test from 'ava';
-import {
-  BUCKETS_MS,
-  Durations,
-  GroupDurations,
-  Timings,
-} from '../../../../../src/ts/store/named/master/results/timings.js';
+import { BUCKETS_MS, Durations, GroupDurations, Timings } from '../../../../../src/ts/store/delivery/timings.js';
 import { LEASE_MS, type Leased } from '../../replicated/leases/fixture.js';
 import { WorkflowJobs } from '../../replicated/leases/workflow_jobs.js';
 

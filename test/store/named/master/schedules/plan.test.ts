@@ -2,8 +2,8 @@
 import test from 'ava';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import { DAY_MS } from '../../../../../src/ts/protocol/queues/time_zone.js';
-import { LATE_MS_MAX, ON_TIME_MS, planRun } from '../../../../../src/ts/store/named/master/schedules/plan.js';
-import { copyDefinition } from '../../../../../src/ts/store/named/replicated/schedules/state.js';
+import { LATE_MS_MAX, ON_TIME_MS, planRun } from '../../../../../src/ts/store/features/schedules/master/plan.js';
+import { copyDefinition } from '../../../../../src/ts/store/features/schedules/state/state.js';
 import { like } from '../../../../support/like.js';
 import { definitionOf } from '../../schedules/fixture.js';
 

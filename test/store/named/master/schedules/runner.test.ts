@@ -1,8 +1,8 @@
 /** The one timer and the concurrent steps with which a master starts due runs. All runs are due before the first sweep. */
 import test, { type ExecutionContext } from 'ava';
 import { PhxError } from '../../../../../src/ts/errors.js';
-import { targetOf } from '../../../../../src/ts/store/named/context.js';
-import type { MasterLimits } from '../../../../../src/ts/store/named/master/limits.js';
+import { targetOf } from '../../../../../src/ts/store/host/context.js';
+import type { MasterLimits } from '../../../../../src/ts/store/host/limits.js';
 import { holdSends, startVirtual } from '../../../../support/virtual_store.js';
 import { definitionOf } from '../../schedules/fixture.js';
 import { HOUR_MS } from '../../shared_store.js';

@@ -2,8 +2,8 @@ import test from 'ava';
 import { gzip } from '../../../../../src/ts/protocol/compression.js';
 import { encode, type Init, type QueueMessage } from '../../../../../src/ts/protocol/messages.js';
 import { BODY_BYTES_MAX } from '../../../../../src/ts/protocol/queues/limits.js';
-import { RecordMatcher } from '../../../../../src/ts/store/named/master/search/record_matcher.js';
-import { TextMatcher } from '../../../../../src/ts/store/named/master/search/text_matcher.js';
+import { RecordMatcher } from '../../../../../src/ts/store/features/results/master/search/record_matcher.js';
+import { TextMatcher } from '../../../../../src/ts/store/features/results/master/search/text_matcher.js';
 import { Random } from '../../../../support/random.js';
 import { SEED } from '../../../../support/seeded.js';
 

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { PROCESS_ENVIRONMENT } from '../../../../../src/ts/common/time/environment.js';
-import { SearchBudget } from '../../../../../src/ts/store/named/master/search/search_budget.js';
+import { SearchBudget } from '../../../../../src/ts/store/features/results/master/search/search_budget.js';
 
 /** Runs five searches of 100 steps of 1 ms on a fake clock. */
 async function runSearches(commits_per_rest: number) {

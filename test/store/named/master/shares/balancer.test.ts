@@ -2,8 +2,8 @@
 import test, { type ExecutionContext } from 'ava';
 import { decode } from '../../../../../src/ts/protocol/messages.js';
 import { QueueError } from '../../../../../src/ts/protocol/queues/errors.js';
-import { ShareBalancer } from '../../../../../src/ts/store/named/master/shares/balancer.js';
-import { MaxBytesError } from '../../../../../src/ts/store/named/replicated/leases/append.js';
+import { ShareBalancer } from '../../../../../src/ts/store/features/shares/master/balancer.js';
+import { MaxBytesError } from '../../../../../src/ts/store/host/partitions/append.js';
 import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { message } from '../../fixture.js';
 import { keyOfPartition } from '../../shared_store.js';

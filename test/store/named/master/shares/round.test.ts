@@ -2,9 +2,9 @@
 import test, { type ExecutionContext } from 'ava';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { ShareCommand, ShareStatus } from '../../../../../src/ts/protocol/messages.js';
-import { blankEntry } from '../../../../../src/ts/store/named/master/catalog/directory.js';
-import { planShares, raiseEvenly } from '../../../../../src/ts/store/named/master/shares/plan.js';
-import { balanceOnce, type WaitingSend } from '../../../../../src/ts/store/named/master/shares/round.js';
+import { blankEntry } from '../../../../../src/ts/store/cluster/catalog/master/directory.js';
+import { planShares, raiseEvenly } from '../../../../../src/ts/store/features/shares/master/plan.js';
+import { balanceOnce, type WaitingSend } from '../../../../../src/ts/store/features/shares/master/round.js';
 import { startVirtual } from '../../../../support/virtual_store.js';
 
 const LIMIT = 8;

@@ -1,7 +1,7 @@
 /** How the workers of one or more gateways share the messages of a queue with several partitions. */
 import test, { type ExecutionContext } from 'ava';
 import { sleep } from '../../../../../src/ts/common/time/environment.js';
-import { BurstAllotments } from '../../../../../src/ts/store/named/master/subscriptions/allotments.js';
+import { BurstAllotments } from '../../../../../src/ts/store/delivery/subscriptions/allotments.js';
 import { startVirtual } from '../../../../support/virtual_store.js';
 
 const SLOTS = 10;

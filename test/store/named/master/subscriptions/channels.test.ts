@@ -5,7 +5,7 @@ import { sleep } from '../../../../../src/ts/common/time/environment.js';
 import { PhxError } from '../../../../../src/ts/errors.js';
 import { decode } from '../../../../../src/ts/protocol/messages.js';
 import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
-import { handleWatch } from '../../../../../src/ts/store/named/master/methods/watch.js';
+import { handleWatch } from '../../../../../src/ts/store/delivery/watch.js';
 import type { Delivery } from '../../../../../src/ts/store_client/queues/receiving/received_messages.js';
 import { like } from '../../../../support/like.js';
 import { startVirtual } from '../../../../support/virtual_store.js';

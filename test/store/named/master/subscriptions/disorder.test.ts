@@ -10,7 +10,7 @@ import { sleep } from '../../../../../src/ts/common/time/environment.js';
 import { ignoreFailure, PhxError } from '../../../../../src/ts/errors.js';
 import { SMALL_REPLY_BYTES_MAX } from '../../../../../src/ts/rpc/server/connection.js';
 import { DirectCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
-import { NamedQueues } from '../../../../../src/ts/store/named/named_queues.js';
+import { NamedQueues } from '../../../../../src/ts/store/host/named_queues.js';
 import type { Delivery } from '../../../../../src/ts/store_client/queues/receiving/received_messages.js';
 import { Random } from '../../../../support/random.js';
 import { startVirtual } from '../../../../support/virtual_store.js';

@@ -1,7 +1,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
-import { LeaseWatches } from '../../../../../src/ts/store/named/master/subscriptions/lease_watches.js';
+import { LeaseWatches } from '../../../../../src/ts/store/delivery/subscriptions/lease_watches.js';
 import { startWorkflows } from '../../workflows/fixture.js';
 import { startMaster } from '../fixture.js';
 import { CountingCaller, trackTimers } from './fixture.js';

@@ -4,11 +4,8 @@ import { FairBudget } from '../../../../../src/ts/common/throttling/fair_budget.
 import { sleep } from '../../../../../src/ts/common/time/environment.js';
 import { PhxError } from '../../../../../src/ts/errors.js';
 import { DirectCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
-import {
-  LARGE_LEASE,
-  PENDING_LEASES_MAX,
-} from '../../../../../src/ts/store/named/master/subscriptions/subscription.js';
-import { NamedQueues } from '../../../../../src/ts/store/named/named_queues.js';
+import { LARGE_LEASE, PENDING_LEASES_MAX } from '../../../../../src/ts/store/delivery/subscriptions/subscription.js';
+import { NamedQueues } from '../../../../../src/ts/store/host/named_queues.js';
 import { like } from '../../../../support/like.js';
 import { message, sendAll } from '../../fixture.js';
 import { startMaster } from '../fixture.js';

@@ -4,7 +4,7 @@ import { sleep } from '../../../../../src/ts/common/time/environment.js';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { Init, LeaseRequest } from '../../../../../src/ts/protocol/messages.js';
 import { SingleCaller } from '../../../../../src/ts/rpc/server/direct_caller.js';
-import { CANCELLATIONS_MAX, Repetitions } from '../../../../../src/ts/store/named/master/subscriptions/repetitions.js';
+import { CANCELLATIONS_MAX, Repetitions } from '../../../../../src/ts/store/delivery/subscriptions/repetitions.js';
 import { Readiness } from '../../../../../src/ts/store_client/queues/receiving/readiness.js';
 import { like } from '../../../../support/like.js';
 import { message } from '../../fixture.js';

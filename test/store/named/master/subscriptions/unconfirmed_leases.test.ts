@@ -1,8 +1,8 @@
 /** The master's record of the leases that their workers have yet to confirm. */
 import test from 'ava';
 import type { Init, SettleCommand } from '../../../../../src/ts/protocol/messages.js';
-import type { QueueContext } from '../../../../../src/ts/store/named/context.js';
-import { UnconfirmedLeases } from '../../../../../src/ts/store/named/master/subscriptions/unconfirmed_leases.js';
+import { UnconfirmedLeases } from '../../../../../src/ts/store/delivery/subscriptions/unconfirmed_leases.js';
+import type { QueueContext } from '../../../../../src/ts/store/host/context.js';
 import { type Leased, TestQueue } from '../../replicated/leases/fixture.js';
 import { entriesLeftBy } from '../../retained_entries.js';
 

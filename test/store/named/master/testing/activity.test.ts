@@ -1,6 +1,6 @@
 /** What counts as work in a partition, and what shows that it has had some since an earlier survey. */
 import test from 'ava';
-import { activityOf } from '../../../../../src/ts/store/named/master/testing/activity.js';
+import { activityOf } from '../../../../../src/ts/store/features/testing/master/activity.js';
 import { TestQueue } from '../../replicated/leases/fixture.js';
 import { startWorkflows } from '../../workflows/fixture.js';
 

@@ -1,7 +1,7 @@
 /** The pages of pending waits, and the steps in which they are skipped. */
 import test, { type ExecutionContext } from 'ava';
-import { MASTER_LIMITS } from '../../../../../src/ts/store/named/master/limits.js';
-import { NamedQueues } from '../../../../../src/ts/store/named/named_queues.js';
+import { MASTER_LIMITS } from '../../../../../src/ts/store/host/limits.js';
+import { NamedQueues } from '../../../../../src/ts/store/host/named_queues.js';
 import { like } from '../../../../support/like.js';
 import { startMaster } from '../fixture.js';
 

@@ -1,10 +1,10 @@
 /** How often a master asks for the children of its parents, and what it proposes then. */
 import test, { type ExecutionContext } from 'ava';
 import { QueueError } from '../../../../../src/ts/protocol/queues/errors.js';
-import type { MasterLimits } from '../../../../../src/ts/store/named/master/limits.js';
-import { ChildChecker } from '../../../../../src/ts/store/named/master/workflows/child_checker.js';
-import { RecordReader } from '../../../../../src/ts/store/named/record_reader.js';
-import { NO_CHILDREN, Spawned } from '../../../../../src/ts/store/named/replicated/workflows/spawned.js';
+import { ChildChecker } from '../../../../../src/ts/store/features/workflows/master/child_checker.js';
+import { NO_CHILDREN, Spawned } from '../../../../../src/ts/store/features/workflows/state/spawned.js';
+import type { MasterLimits } from '../../../../../src/ts/store/host/limits.js';
+import { RecordReader } from '../../../../../src/ts/store/host/record_reader.js';
 import { startWorkflows } from '../../workflows/fixture.js';
 import { startMaster } from '../fixture.js';
 import { restartWithLimits, type World, watchCalls, watchOperations } from './fixture.js';

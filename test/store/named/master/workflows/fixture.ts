@@ -1,7 +1,7 @@
 /** Watches and limits the masters of ../../workflows/fixture.ts. */
 import type { QueueMethod } from '../../../../../src/ts/protocol/queues/methods.js';
-import { MASTER_LIMITS, type MasterLimits } from '../../../../../src/ts/store/named/master/limits.js';
-import { NamedQueues } from '../../../../../src/ts/store/named/named_queues.js';
+import { MASTER_LIMITS, type MasterLimits } from '../../../../../src/ts/store/host/limits.js';
+import { NamedQueues } from '../../../../../src/ts/store/host/named_queues.js';
 import type { VirtualStore } from '../../../../support/virtual_store.js';
 import type { startWorkflows } from '../../workflows/fixture.js';
 

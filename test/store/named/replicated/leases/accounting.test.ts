@@ -1,14 +1,14 @@
 /** Counts and bounds that must hold in whatever order, and however often, the commands arrive. */
 import test from 'ava';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
-import { type Durations, GroupDurations, Timings } from '../../../../../src/ts/store/named/master/results/timings.js';
-import { skipCounters } from '../../../../../src/ts/store/named/replicated/counter_floor.js';
-import { partsOf } from '../../../../../src/ts/store/named/replicated/leases/control/digest_columns.js';
-import { EarlierIds } from '../../../../../src/ts/store/named/replicated/leases/control/earlier_ids.js';
-import type { DeliveryRows } from '../../../../../src/ts/store/named/replicated/leases/delivery.js';
-import { DeliveryHeap } from '../../../../../src/ts/store/named/replicated/leases/delivery_heap.js';
-import { digestOf } from '../../../../../src/ts/store/named/replicated/leases/digests.js';
-import { hasFutureTimes } from '../../../../../src/ts/store/named/replicated/time/future_times.js';
+import { type Durations, GroupDurations, Timings } from '../../../../../src/ts/store/delivery/timings.js';
+import { partsOf } from '../../../../../src/ts/store/features/dedup/state/digest_columns.js';
+import { EarlierIds } from '../../../../../src/ts/store/features/dedup/state/earlier_ids.js';
+import { skipCounters } from '../../../../../src/ts/store/features/restores/state/counter_floor.js';
+import { hasFutureTimes } from '../../../../../src/ts/store/features/time/state/future_times.js';
+import { digestOf } from '../../../../../src/ts/store/queue/digests.js';
+import type { DeliveryRows } from '../../../../../src/ts/store/queue/tables/delivery.js';
+import { DeliveryHeap } from '../../../../../src/ts/store/queue/tables/delivery_heap.js';
 import { ackWith, forwarded } from '../../forwarding/fixture.js';
 import { keyed, LEASE_MS, type Leased, START_MS, TestQueue } from './fixture.js';
 

@@ -1,12 +1,12 @@
 /** The work that one Paxos instance may do, and what goes first when it is short of steps. */
 import test from 'ava';
-import { encodePartitionCommand } from '../../../../../src/ts/store/named/replicated/leases/command.js';
+import { encodePartitionCommand } from '../../../../../src/ts/store/queue/command.js';
 import {
   INSTANCE_LEASES_MAX,
   INSTANCE_STEPS_MAX,
   PARTITION_STEPS_MIN,
-} from '../../../../../src/ts/store/named/replicated/leases/limits.js';
-import { InstanceBudget, StepBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
+} from '../../../../../src/ts/store/queue/limits.js';
+import { InstanceBudget, StepBudget } from '../../../../../src/ts/store/queue/step_budget.js';
 import { like } from '../../../../support/like.js';
 import { bodies, LEASE_MS } from './fixture.js';
 import { SteppedQueue } from './stepped.js';

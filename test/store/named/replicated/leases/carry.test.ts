@@ -1,6 +1,6 @@
 /** Records that are copied to the end of the log, so that its start can be truncated. */
 import test from 'ava';
-import { TableId } from '../../../../../src/ts/store/named/replicated/leases/message_table.js';
+import { TableId } from '../../../../../src/ts/store/queue/tables/message_table.js';
 import { TWO_GROUPS } from './jobs.js';
 import { SteppedQueue } from './stepped.js';
 

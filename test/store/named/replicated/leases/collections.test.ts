@@ -1,15 +1,15 @@
 /** Compares the collections of a partition with plain arrays under random operations. */
 import { deepStrictEqual as equal } from 'node:assert';
 import test from 'ava';
-import { DedupWindow } from '../../../../../src/ts/store/named/replicated/leases/dedup_window.js';
-import { DelayedMessages } from '../../../../../src/ts/store/named/replicated/leases/delayed_messages.js';
-import { DeliveryState } from '../../../../../src/ts/store/named/replicated/leases/delivery.js';
-import { DIGEST_BYTES, keyHash } from '../../../../../src/ts/store/named/replicated/leases/digests.js';
-import { type MessageRef, MessageSum } from '../../../../../src/ts/store/named/replicated/leases/message_ref.js';
-import { MessageTable } from '../../../../../src/ts/store/named/replicated/leases/message_table.js';
-import { CHUNK_REFS_MAX, RefChunk } from '../../../../../src/ts/store/named/replicated/leases/ref_chunk.js';
-import { StepBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
-import { Unsettled } from '../../../../../src/ts/store/named/replicated/leases/unsettled.js';
+import { DIGEST_BYTES, keyHash } from '../../../../../src/ts/store/queue/digests.js';
+import { StepBudget } from '../../../../../src/ts/store/queue/step_budget.js';
+import { DedupWindow } from '../../../../../src/ts/store/queue/tables/dedup_window.js';
+import { DelayedMessages } from '../../../../../src/ts/store/queue/tables/delayed_messages.js';
+import { DeliveryState } from '../../../../../src/ts/store/queue/tables/delivery.js';
+import { type MessageRef, MessageSum } from '../../../../../src/ts/store/queue/tables/message_ref.js';
+import { MessageTable } from '../../../../../src/ts/store/queue/tables/message_table.js';
+import { CHUNK_REFS_MAX, RefChunk } from '../../../../../src/ts/store/queue/tables/ref_chunk.js';
+import { Unsettled } from '../../../../../src/ts/store/queue/tables/unsettled.js';
 import { SectionReader, SectionWriter } from '../../../../../src/ts/store/shared/sections.js';
 import { like } from '../../../../support/like.js';
 import { fc } from '../../../../support/seeded.js';

@@ -1,9 +1,9 @@
 /** The general containers of a partition: their results against plain models, and the memory that they take. */
 import test, { type ExecutionContext } from 'ava';
-import { BloomFilter } from '../../../../../src/ts/store/named/replicated/leases/collections/bloom_filter.js';
-import { ASCENDING, Heap } from '../../../../../src/ts/store/named/replicated/leases/collections/heap.js';
-import { NumberMap } from '../../../../../src/ts/store/named/replicated/leases/collections/number_map.js';
-import { PositionSet } from '../../../../../src/ts/store/named/replicated/leases/collections/position_set.js';
+import { BloomFilter } from '../../../../../src/ts/store/queue/collections/bloom_filter.js';
+import { ASCENDING, Heap } from '../../../../../src/ts/store/queue/collections/heap.js';
+import { NumberMap } from '../../../../../src/ts/store/queue/collections/number_map.js';
+import { PositionSet } from '../../../../../src/ts/store/queue/collections/position_set.js';
 import { like } from '../../../../support/like.js';
 import { Random } from '../../../../support/random.js';
 

@@ -2,12 +2,12 @@
 
 import test from 'ava';
 import { ResultNote, SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
-import { AfterGapMachine } from '../../../../../src/ts/store/backup/after_gap.js';
-import { StoreRenewal } from '../../../../../src/ts/store/backup/renewal.js';
-import { TwoCutMachine } from '../../../../../src/ts/store/backup/two_cuts.js';
-import { mix } from '../../../../../src/ts/store/named/replicated/leases/digests.js';
-import { purgeGroup, purgeOneDelayed } from '../../../../../src/ts/store/named/replicated/leases/purge.js';
-import { timeToNextTimer } from '../../../../../src/ts/store/named/replicated/leases/tick.js';
+import { AfterGapMachine } from '../../../../../src/ts/store/host/backup/after_gap.js';
+import { StoreRenewal } from '../../../../../src/ts/store/host/backup/renewal.js';
+import { TwoCutMachine } from '../../../../../src/ts/store/host/backup/two_cuts.js';
+import { timeToNextTimer } from '../../../../../src/ts/store/host/partitions/tick.js';
+import { mix } from '../../../../../src/ts/store/queue/digests.js';
+import { purgeGroup, purgeOneDelayed } from '../../../../../src/ts/store/queue/purge.js';
 import { like } from '../../../../support/like.js';
 import { IS_SOAK } from '../../../../support/tiers.js';
 import {

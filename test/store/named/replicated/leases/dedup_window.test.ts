@@ -1,9 +1,9 @@
 /** What a dedup window frees, and how it follows a reset of the time. */
 import test from 'ava';
-import { DigestIndex } from '../../../../../src/ts/store/named/replicated/leases/collections/digest_index.js';
-import { DedupWindow } from '../../../../../src/ts/store/named/replicated/leases/dedup_window.js';
-import { DIGEST_BYTES, digestOf, digestText } from '../../../../../src/ts/store/named/replicated/leases/digests.js';
-import { StepBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
+import { DigestIndex } from '../../../../../src/ts/store/queue/collections/digest_index.js';
+import { DIGEST_BYTES, digestOf, digestText } from '../../../../../src/ts/store/queue/digests.js';
+import { StepBudget } from '../../../../../src/ts/store/queue/step_budget.js';
+import { DedupWindow } from '../../../../../src/ts/store/queue/tables/dedup_window.js';
 import { SectionWriter } from '../../../../../src/ts/store/shared/sections.js';
 import { countSurvivors } from '../../../../support/collector.js';
 import { encoded, upTo } from './stepped.js';

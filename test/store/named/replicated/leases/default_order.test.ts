@@ -1,8 +1,8 @@
 /** By default, a dead letter blocks its key unless its handler has refused it. The fixture restores a snapshot at each command. */
 import test from 'ava';
 import { StrictOrder } from '../../../../../src/ts/protocol/queues/strict_order.js';
-import { tenantHash } from '../../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
-import { timeToNextTimer } from '../../../../../src/ts/store/named/replicated/leases/tick.js';
+import { timeToNextTimer } from '../../../../../src/ts/store/host/partitions/tick.js';
+import { tenantHash } from '../../../../../src/ts/store/queue/lanes/lane.js';
 import { bodies, keyed, LEASE_MS, NONCE } from './fixture.js';
 import { DAY_MS, Jobs } from './jobs.js';
 

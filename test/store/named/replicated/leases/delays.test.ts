@@ -2,9 +2,9 @@
 import { mock } from 'node:test';
 import test from 'ava';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
-import { DelayedMessages } from '../../../../../src/ts/store/named/replicated/leases/delayed_messages.js';
-import { STATE_WEIGHTS } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
-import { REF_BYTES } from '../../../../../src/ts/store/named/replicated/leases/message_ref.js';
+import { STATE_WEIGHTS } from '../../../../../src/ts/store/queue/limits.js';
+import { DelayedMessages } from '../../../../../src/ts/store/queue/tables/delayed_messages.js';
+import { REF_BYTES } from '../../../../../src/ts/store/queue/tables/message_ref.js';
 import { DueHeap } from '../../../../../src/ts/store/shared/due_heap.js';
 import { like } from '../../../../support/like.js';
 import { bodies } from './fixture.js';

@@ -1,8 +1,8 @@
 /** The hashes that the replicated state stores. */
 import test from 'ava';
-import { keyHash } from '../../../../../src/ts/store/named/replicated/leases/digests.js';
-import { tenantHash } from '../../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
-import { MessageSum } from '../../../../../src/ts/store/named/replicated/leases/message_ref.js';
+import { keyHash } from '../../../../../src/ts/store/queue/digests.js';
+import { tenantHash } from '../../../../../src/ts/store/queue/lanes/lane.js';
+import { MessageSum } from '../../../../../src/ts/store/queue/tables/message_ref.js';
 import { refAt } from './stepped.js';
 
 // With another hash, a new message would not wait for the stored ones of its key.

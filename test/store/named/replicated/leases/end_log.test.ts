@@ -1,7 +1,7 @@
 /** The log of the order in which a group has finished its messages. */
 import test from 'ava';
-import { EndLog } from '../../../../../src/ts/store/named/replicated/leases/end_log.js';
-import { StepBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
+import { StepBudget } from '../../../../../src/ts/store/queue/step_budget.js';
+import { EndLog } from '../../../../../src/ts/store/queue/tables/end_log.js';
 import { SectionReader, SectionWriter } from '../../../../../src/ts/store/shared/sections.js';
 import { countSurvivors } from '../../../../support/collector.js';
 import { like } from '../../../../support/like.js';

@@ -1,8 +1,8 @@
 /** Installing and closing partitions, their groups, and the operations of an operator. */
 import test from 'ava';
-import type { Level2Group } from '../../../../../src/ts/store/named/replicated/leases/level_2/level_2_group.js';
-import type { MessageRef } from '../../../../../src/ts/store/named/replicated/leases/message_ref.js';
-import { statusesOf } from '../../../../../src/ts/store/named/replicated/leases/status.js';
+import { statusesOf } from '../../../../../src/ts/store/features/results/state/status.js';
+import type { Level2Group } from '../../../../../src/ts/store/queue/level_2/level_2_group.js';
+import type { MessageRef } from '../../../../../src/ts/store/queue/tables/message_ref.js';
 import { like } from '../../../../support/like.js';
 import {
   bodies,

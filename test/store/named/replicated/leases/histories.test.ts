@@ -9,12 +9,12 @@ import { FEATURE_LEVEL_MAX } from '../../../../../src/ts/common/queue_api/featur
 import type { Init, PurgeMatchingCommand } from '../../../../../src/ts/protocol/messages.js';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import { strictOrderFromJson } from '../../../../../src/ts/protocol/queues/strict_order.js';
-import { DeliveryState } from '../../../../../src/ts/store/named/replicated/leases/delivery.js';
-import { scopedKeyHash, tenantHash } from '../../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
-import { LaneGroup } from '../../../../../src/ts/store/named/replicated/leases/lanes/lane_group.js';
-import { TableId } from '../../../../../src/ts/store/named/replicated/leases/message_table.js';
-import { InstanceBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
-import { hasExpiredData, timeToNextTimer } from '../../../../../src/ts/store/named/replicated/leases/tick.js';
+import { hasExpiredData, timeToNextTimer } from '../../../../../src/ts/store/host/partitions/tick.js';
+import { scopedKeyHash, tenantHash } from '../../../../../src/ts/store/queue/lanes/lane.js';
+import { LaneGroup } from '../../../../../src/ts/store/queue/lanes/lane_group.js';
+import { InstanceBudget } from '../../../../../src/ts/store/queue/step_budget.js';
+import { DeliveryState } from '../../../../../src/ts/store/queue/tables/delivery.js';
+import { TableId } from '../../../../../src/ts/store/queue/tables/message_table.js';
 import { fc } from '../../../../support/seeded.js';
 import { IS_SOAK } from '../../../../support/tiers.js';
 import { type Leased, level2Replica, NONCE, Replica, refusalOf, TestQueue } from './fixture.js';

@@ -7,9 +7,9 @@ import {
   historyBytes,
   historySum,
   trimHistory,
-} from '../../../../../src/ts/store/named/replicated/leases/history.js';
-import { END_PRECISION_MS, RECORD_OVERHEAD_BYTES } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
-import { StepBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
+} from '../../../../../src/ts/store/features/history/state/history.js';
+import { END_PRECISION_MS, RECORD_OVERHEAD_BYTES } from '../../../../../src/ts/store/queue/limits.js';
+import { StepBudget } from '../../../../../src/ts/store/queue/step_budget.js';
 import { like } from '../../../../support/like.js';
 import { level4Replica } from './fixture.js';
 import { TWO_GROUPS } from './jobs.js';

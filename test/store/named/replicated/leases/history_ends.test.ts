@@ -1,9 +1,9 @@
 /** From feature level 5 on, `history_ms` counts from the end of a message. */
 import test from 'ava';
 import { type MessageOutcome, ResultNote, SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
-import { historyBytes } from '../../../../../src/ts/store/named/replicated/leases/history.js';
-import { END_PRECISION_MS } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
-import { hasExpiredData } from '../../../../../src/ts/store/named/replicated/leases/tick.js';
+import { historyBytes } from '../../../../../src/ts/store/features/history/state/history.js';
+import { hasExpiredData } from '../../../../../src/ts/store/host/partitions/tick.js';
+import { END_PRECISION_MS } from '../../../../../src/ts/store/queue/limits.js';
 import { LEASE_MS, level4Replica } from './fixture.js';
 import { Jobs, replacing, TWO_GROUPS } from './jobs.js';
 

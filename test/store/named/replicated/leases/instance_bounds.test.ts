@@ -1,7 +1,7 @@
 /** A large table answers questions about the log from the bounds of its chunks, so that no turn reads all of it. */
 import test, { type ExecutionContext } from 'ava';
-import { MessageTable } from '../../../../../src/ts/store/named/replicated/leases/message_table.js';
-import { CHUNK_REFS_MAX, RefChunk } from '../../../../../src/ts/store/named/replicated/leases/ref_chunk.js';
+import { MessageTable } from '../../../../../src/ts/store/queue/tables/message_table.js';
+import { CHUNK_REFS_MAX, RefChunk } from '../../../../../src/ts/store/queue/tables/ref_chunk.js';
 import { encoded, refAt, upTo } from './stepped.js';
 
 const COUNT = 5 * CHUNK_REFS_MAX;

@@ -1,5 +1,5 @@
 /** A partition with the operations that the tests of single jobs share. */
-import { statusesOf } from '../../../../../src/ts/store/named/replicated/leases/status.js';
+import { statusesOf } from '../../../../../src/ts/store/features/results/state/status.js';
 import { type Message, TestQueue } from './fixture.js';
 
 export const TWO_GROUPS = [{ group_id: 1 }, { group_id: 2 }];

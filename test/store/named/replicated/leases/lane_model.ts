@@ -1,10 +1,10 @@
 /** Recomputes what a group's scheduler should know by reading the whole backlog, and compares the two. */
 import { deepStrictEqual as equal, ok } from 'node:assert';
-import { DeliveryState } from '../../../../../src/ts/store/named/replicated/leases/delivery.js';
-import type { LeaseGrant } from '../../../../../src/ts/store/named/replicated/leases/grant.js';
-import { priorityOf, tenantOf } from '../../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
-import type { LaneGroup } from '../../../../../src/ts/store/named/replicated/leases/lanes/lane_group.js';
-import type { MessageRef } from '../../../../../src/ts/store/named/replicated/leases/message_ref.js';
+import type { LeaseGrant } from '../../../../../src/ts/store/queue/grant.js';
+import { priorityOf, tenantOf } from '../../../../../src/ts/store/queue/lanes/lane.js';
+import type { LaneGroup } from '../../../../../src/ts/store/queue/lanes/lane_group.js';
+import { DeliveryState } from '../../../../../src/ts/store/queue/tables/delivery.js';
+import type { MessageRef } from '../../../../../src/ts/store/queue/tables/message_ref.js';
 
 /** A message that a group has not settled. It is eligible if it waits and is the first of its key. */
 export interface OpenMessage {

@@ -1,16 +1,12 @@
 /** The work of a group that takes several Paxos instances, and the commands that arrive in between. */
 import test, { type ExecutionContext } from 'ava';
-import { Heap } from '../../../../../src/ts/store/named/replicated/leases/collections/heap.js';
-import { PositionSet } from '../../../../../src/ts/store/named/replicated/leases/collections/position_set.js';
-import { tenantHash } from '../../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
-import { LeaseNumbers } from '../../../../../src/ts/store/named/replicated/leases/lease_numbers.js';
-import {
-  ENDED_LEASES_MAX,
-  INSTANCE_STEPS_MAX,
-  TENANT_HEAD_START,
-} from '../../../../../src/ts/store/named/replicated/leases/limits.js';
-import { RefChunk } from '../../../../../src/ts/store/named/replicated/leases/ref_chunk.js';
-import { statusesOf } from '../../../../../src/ts/store/named/replicated/leases/status.js';
+import { statusesOf } from '../../../../../src/ts/store/features/results/state/status.js';
+import { Heap } from '../../../../../src/ts/store/queue/collections/heap.js';
+import { PositionSet } from '../../../../../src/ts/store/queue/collections/position_set.js';
+import { tenantHash } from '../../../../../src/ts/store/queue/lanes/lane.js';
+import { ENDED_LEASES_MAX, INSTANCE_STEPS_MAX, TENANT_HEAD_START } from '../../../../../src/ts/store/queue/limits.js';
+import { LeaseNumbers } from '../../../../../src/ts/store/queue/tables/lease_numbers.js';
+import { RefChunk } from '../../../../../src/ts/store/queue/tables/ref_chunk.js';
 import { bodies, type Message, NONCE, TestQueue } from './fixture.js';
 
 function fill(queue: TestQueue, count: number, messageOf: (at: number) => Message): void {

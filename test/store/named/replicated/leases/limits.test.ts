@@ -1,6 +1,6 @@
 /** The limits of leases/limits.ts, at their real sizes. */
 import test from 'ava';
-import { encodePartitionCommand } from '../../../../../src/ts/store/named/replicated/leases/command.js';
+import { encodePartitionCommand } from '../../../../../src/ts/store/queue/command.js';
 import {
   DRAINING_LEASES_MAX,
   ENDED_LEASES_MAX,
@@ -8,7 +8,7 @@ import {
   SEND_STATE_BYTES_MAX,
   STATE_BYTES_MAX,
   STEP_MESSAGES_MAX,
-} from '../../../../../src/ts/store/named/replicated/leases/limits.js';
+} from '../../../../../src/ts/store/queue/limits.js';
 import { like } from '../../../../support/like.js';
 import { bodies, LEASE_MS, level2Replica, refusalOf, START_MS, TestQueue } from './fixture.js';
 import { largeQueue } from './limits_setup.js';

@@ -1,9 +1,9 @@
 /** A message table at the borders of its chunks, and how much of it a search reads. */
 import test from 'ava';
-import { PositionSet } from '../../../../../src/ts/store/named/replicated/leases/collections/position_set.js';
-import { type MessageRef, REF_BYTES } from '../../../../../src/ts/store/named/replicated/leases/message_ref.js';
-import { MessageTable } from '../../../../../src/ts/store/named/replicated/leases/message_table.js';
-import { CHUNK_REFS_MAX, LANE_BYTES, RefChunk } from '../../../../../src/ts/store/named/replicated/leases/ref_chunk.js';
+import { PositionSet } from '../../../../../src/ts/store/queue/collections/position_set.js';
+import { type MessageRef, REF_BYTES } from '../../../../../src/ts/store/queue/tables/message_ref.js';
+import { MessageTable } from '../../../../../src/ts/store/queue/tables/message_table.js';
+import { CHUNK_REFS_MAX, LANE_BYTES, RefChunk } from '../../../../../src/ts/store/queue/tables/ref_chunk.js';
 import { generatorsOf } from '../../../../support/random.js';
 import { refAt } from './stepped.js';
 

@@ -1,7 +1,7 @@
 /** The errors and results that a group keeps of its messages. */
 import test from 'ava';
 import { ResultNote, SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
-import { ERRORS_KEPT } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
+import { ERRORS_KEPT } from '../../../../../src/ts/store/queue/limits.js';
 import { like } from '../../../../support/like.js';
 import { LEASE_MS } from './fixture.js';
 import { DAY_MS } from './jobs.js';

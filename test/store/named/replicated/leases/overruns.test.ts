@@ -3,7 +3,7 @@ import test from 'ava';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import { newQueueSettings } from '../../../../../src/ts/protocol/queues/new_defaults.js';
 import { toPatch } from '../../../../../src/ts/protocol/queues/settings.js';
-import { backoffMs } from '../../../../../src/ts/store/named/replicated/leases/settle.js';
+import { backoffMs } from '../../../../../src/ts/store/queue/settle.js';
 import { like } from '../../../../support/like.js';
 import { LEASE_MS, TestQueue } from './fixture.js';
 

@@ -1,12 +1,9 @@
 /** The creation and removal of partitions and groups, a queue without groups, and the encoding of a partition. */
 import test from 'ava';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
-import {
-  encodePartitionCommand,
-  PARTITION_FORMAT,
-} from '../../../../../src/ts/store/named/replicated/leases/command.js';
-import { LimitShares } from '../../../../../src/ts/store/named/replicated/leases/limit_shares.js';
-import { GroupPartitions } from '../../../../../src/ts/store/named/replicated/leases/state.js';
+import { GroupPartitions } from '../../../../../src/ts/store/host/partitions/state.js';
+import { encodePartitionCommand, PARTITION_FORMAT } from '../../../../../src/ts/store/queue/command.js';
+import { LimitShares } from '../../../../../src/ts/store/queue/limit_shares.js';
 import { replacing, TWO_GROUPS } from './jobs.js';
 import { encoded, ONE_GROUP, SteppedQueue } from './stepped.js';
 

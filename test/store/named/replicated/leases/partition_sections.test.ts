@@ -3,7 +3,7 @@ import test, { type ExecutionContext } from 'ava';
 import {
   decodePartitionSections,
   encodePartitionSections,
-} from '../../../../../src/ts/store/named/replicated/leases/partition_sections.js';
+} from '../../../../../src/ts/store/host/partitions/partition_sections.js';
 import { encodeSections } from '../../../../../src/ts/store/shared/sections.js';
 import { like } from '../../../../support/like.js';
 import { startMoves } from '../../moves/fixture.js';

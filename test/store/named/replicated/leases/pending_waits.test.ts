@@ -1,7 +1,7 @@
 /** Which waits a test can skip, and what a late copy of such a command leaves alone. */
 import test from 'ava';
 import { StepKind } from '../../../../../src/ts/protocol/queues/workflows.js';
-import { deadlinesOf } from '../../../../../src/ts/store/named/replicated/leases/pending_waits.js';
+import { deadlinesOf } from '../../../../../src/ts/store/features/reschedule/state/pending_waits.js';
 import { START_MS } from './fixture.js';
 import { WorkflowJobs } from './workflow_jobs.js';
 

@@ -1,6 +1,6 @@
 /** A purge, and the messages that are not due yet. */
 import test from 'ava';
-import { scopedKeyHash, tenantHash } from '../../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
+import { scopedKeyHash, tenantHash } from '../../../../../src/ts/store/queue/lanes/lane.js';
 import { like } from '../../../../support/like.js';
 import { bodies, level4Replica, level8Replica, NONCE, Replica } from './fixture.js';
 import { DAY_MS, Jobs, PENDING, replacing, TWO_GROUPS } from './jobs.js';

@@ -1,12 +1,12 @@
 /** The guards of the lease state against requests that arrive late, twice or out of order. */
 import test from 'ava';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
-import { LeaseNumbers, LOST } from '../../../../../src/ts/store/named/replicated/leases/lease_numbers.js';
 import {
   ENDED_LEASES_MAX,
   INSTANCE_STEPS_MAX,
   RECONCILED_READS_MAX,
-} from '../../../../../src/ts/store/named/replicated/leases/limits.js';
+} from '../../../../../src/ts/store/queue/limits.js';
+import { LeaseNumbers, LOST } from '../../../../../src/ts/store/queue/tables/lease_numbers.js';
 import { bodies, keyed, LEASE_MS, START_MS, TestQueue } from './fixture.js';
 import { Jobs } from './jobs.js';
 

@@ -1,7 +1,7 @@
 /** One chunk of a message table: its links, its cached values, when it copies its buffers, and their size. */
 import test from 'ava';
-import { REF_BYTES, RefField } from '../../../../../src/ts/store/named/replicated/leases/message_ref.js';
-import { CHUNK_REFS_MAX, Link, RefChunk } from '../../../../../src/ts/store/named/replicated/leases/ref_chunk.js';
+import { REF_BYTES, RefField } from '../../../../../src/ts/store/queue/tables/message_ref.js';
+import { CHUNK_REFS_MAX, Link, RefChunk } from '../../../../../src/ts/store/queue/tables/ref_chunk.js';
 import { refAt } from './stepped.js';
 
 /** The size of the two links of a reference, while all distances fit into 32 bits. */

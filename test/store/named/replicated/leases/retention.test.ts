@@ -1,8 +1,8 @@
 /** The expiry of unconsumed messages, and the history that stays for replays. */
 import test from 'ava';
-import { historyBytes } from '../../../../../src/ts/store/named/replicated/leases/history.js';
-import { END_PRECISION_MS, RECORD_OVERHEAD_BYTES } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
-import { hasExpiredData } from '../../../../../src/ts/store/named/replicated/leases/tick.js';
+import { historyBytes } from '../../../../../src/ts/store/features/history/state/history.js';
+import { hasExpiredData } from '../../../../../src/ts/store/host/partitions/tick.js';
+import { END_PRECISION_MS, RECORD_OVERHEAD_BYTES } from '../../../../../src/ts/store/queue/limits.js';
 import { like } from '../../../../support/like.js';
 import { bodies, keyed, level4Replica, START_MS, TestQueue } from './fixture.js';
 

@@ -2,8 +2,8 @@
 import test from 'ava';
 import { DELAY_MS_MAX } from '../../../../../src/ts/protocol/limits.js';
 import { DEFAULT_SETTINGS, toPatch } from '../../../../../src/ts/protocol/queues/settings.js';
-import { RefChunk } from '../../../../../src/ts/store/named/replicated/leases/ref_chunk.js';
-import { backoffMs } from '../../../../../src/ts/store/named/replicated/leases/settle.js';
+import { backoffMs } from '../../../../../src/ts/store/queue/settle.js';
+import { RefChunk } from '../../../../../src/ts/store/queue/tables/ref_chunk.js';
 import { like } from '../../../../support/like.js';
 import { fc } from '../../../../support/seeded.js';
 import { bodies, keyed, LEASE_MS, TestQueue } from './fixture.js';

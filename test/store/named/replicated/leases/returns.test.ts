@@ -1,6 +1,6 @@
 /** The commands that take a message from a dead-letter queue, and that store it in the queue that it came from. */
 import test from 'ava';
-import { INSTANCE_STEPS_MAX } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
+import { INSTANCE_STEPS_MAX } from '../../../../../src/ts/store/queue/limits.js';
 import { level2Replica } from './fixture.js';
 import { TWO_GROUPS } from './jobs.js';
 import { SingleJobs } from './single_jobs.js';

@@ -1,11 +1,11 @@
 /** The compact structures that hold references, against plain models. */
 import test from 'ava';
-import { NumberMap } from '../../../../../src/ts/store/named/replicated/leases/collections/number_map.js';
-import { PositionSet } from '../../../../../src/ts/store/named/replicated/leases/collections/position_set.js';
-import { DeliveryRows, RowField } from '../../../../../src/ts/store/named/replicated/leases/delivery.js';
-import { DeliveryHeap } from '../../../../../src/ts/store/named/replicated/leases/delivery_heap.js';
-import { MessageTable } from '../../../../../src/ts/store/named/replicated/leases/message_table.js';
-import { Link } from '../../../../../src/ts/store/named/replicated/leases/ref_chunk.js';
+import { NumberMap } from '../../../../../src/ts/store/queue/collections/number_map.js';
+import { PositionSet } from '../../../../../src/ts/store/queue/collections/position_set.js';
+import { DeliveryRows, RowField } from '../../../../../src/ts/store/queue/tables/delivery.js';
+import { DeliveryHeap } from '../../../../../src/ts/store/queue/tables/delivery_heap.js';
+import { MessageTable } from '../../../../../src/ts/store/queue/tables/message_table.js';
+import { Link } from '../../../../../src/ts/store/queue/tables/ref_chunk.js';
 import { fc } from '../../../../support/seeded.js';
 import { refAt } from './stepped.js';
 

@@ -5,8 +5,8 @@ import test from 'ava';
 import type { QueueSettings } from '../../../../../src/ts/protocol/messages.js';
 import { BATCH_BYTES_MAX } from '../../../../../src/ts/protocol/queues/limits.js';
 import { StrictOrder } from '../../../../../src/ts/protocol/queues/strict_order.js';
-import { mix } from '../../../../../src/ts/store/named/replicated/leases/digests.js';
-import { StoreStateMachine } from '../../../../../src/ts/store/state/state_machine.js';
+import { StoreStateMachine } from '../../../../../src/ts/store/host/state/state_machine.js';
+import { mix } from '../../../../../src/ts/store/queue/digests.js';
 import { COMMAND_OFFSET, type Leased, type Message, Replica, snapshotOf, TestQueue } from './fixture.js';
 
 /** Applies every command a second time, on a machine whose partitions take one message at a time. */

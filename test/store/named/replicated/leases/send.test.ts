@@ -1,6 +1,6 @@
 /** Sending: delays, the three kinds of deduplication, copies of a pub's items, and max_bytes. */
 import test from 'ava';
-import { timeToNextTimer } from '../../../../../src/ts/store/named/replicated/leases/tick.js';
+import { timeToNextTimer } from '../../../../../src/ts/store/host/partitions/tick.js';
 import { like } from '../../../../support/like.js';
 import { bodies, refusalOf, TestQueue } from './fixture.js';
 

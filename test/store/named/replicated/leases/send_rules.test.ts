@@ -2,14 +2,10 @@
 import test from 'ava';
 import { DedupMode } from '../../../../../src/ts/common/queue_api/message_fields.js';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
-import { TwoCutMachine } from '../../../../../src/ts/store/backup/two_cuts.js';
-import { digestOf } from '../../../../../src/ts/store/named/replicated/leases/digests.js';
-import {
-  DEDUP_IDS_MAX,
-  SEND_STATE_BYTES_MAX,
-  STATE_BYTES_MAX,
-} from '../../../../../src/ts/store/named/replicated/leases/limits.js';
-import { freedBy } from '../../../../../src/ts/store/named/replicated/leases/replacements.js';
+import { freedBy } from '../../../../../src/ts/store/features/dedup/state/replacements.js';
+import { TwoCutMachine } from '../../../../../src/ts/store/host/backup/two_cuts.js';
+import { digestOf } from '../../../../../src/ts/store/queue/digests.js';
+import { DEDUP_IDS_MAX, SEND_STATE_BYTES_MAX, STATE_BYTES_MAX } from '../../../../../src/ts/store/queue/limits.js';
 import { GroupSequences, SEQUENCE_LIMITS } from '../../../../../src/ts/store/shared/producer_sequences.js';
 import { like } from '../../../../support/like.js';
 import { COMMAND_OFFSET, type Message, refusalOf, TestQueue } from './fixture.js';

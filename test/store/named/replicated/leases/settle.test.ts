@@ -1,10 +1,10 @@
 /** How each end of a lease treats the message's attempts, the later messages of its key, and an abort. */
 import test from 'ava';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
-import type { CommandContext } from '../../../../../src/ts/store/named/replicated/leases/command.js';
-import { NO_RECORD } from '../../../../../src/ts/store/named/replicated/leases/row_table.js';
-import { endDueTimers } from '../../../../../src/ts/store/named/replicated/leases/settle.js';
-import { StepBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
+import type { CommandContext } from '../../../../../src/ts/store/queue/command.js';
+import { endDueTimers } from '../../../../../src/ts/store/queue/settle.js';
+import { StepBudget } from '../../../../../src/ts/store/queue/step_budget.js';
+import { NO_RECORD } from '../../../../../src/ts/store/queue/tables/row_table.js';
 import { like } from '../../../../support/like.js';
 import { bodies, keyed, LEASE_MS, type Leased, level2Replica, START_MS } from './fixture.js';
 import { SingleJobs } from './single_jobs.js';

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { ResultNote, SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import { StepKind } from '../../../../../src/ts/protocol/queues/workflows.js';
-import { statusOfDeadLetter } from '../../../../../src/ts/store/named/replicated/leases/status.js';
+import { statusOfDeadLetter } from '../../../../../src/ts/store/features/results/state/status.js';
 import { like } from '../../../../support/like.js';
 import { keyed, level2Replica, level4Replica, level8Replica, Replica, START_MS } from './fixture.js';
 import { SingleJobs } from './single_jobs.js';

@@ -1,7 +1,7 @@
 /** A partition whose commands can be given few steps, so that a handful of messages leave unfinished work. */
 import { FEATURE_LEVEL_MAX } from '../../../../../src/ts/common/queue_api/feature_levels.js';
 import type { GroupEntry, Init, QueueSettings } from '../../../../../src/ts/protocol/messages.js';
-import type { MessageRef } from '../../../../../src/ts/store/named/replicated/leases/message_ref.js';
+import type { MessageRef } from '../../../../../src/ts/store/queue/tables/message_ref.js';
 import { SectionReader, SectionWriter } from '../../../../../src/ts/store/shared/sections.js';
 import { type Message, Replica } from './fixture.js';
 import { Jobs } from './jobs.js';

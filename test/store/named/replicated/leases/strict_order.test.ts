@@ -3,10 +3,10 @@
 import test, { type ExecutionContext } from 'ava';
 import { toPatch } from '../../../../../src/ts/protocol/queues/settings.js';
 import { StrictOrder } from '../../../../../src/ts/protocol/queues/strict_order.js';
-import { renumberOutgoing, skipCounters } from '../../../../../src/ts/store/named/replicated/counter_floor.js';
-import { historyBytes } from '../../../../../src/ts/store/named/replicated/leases/history.js';
-import { tenantHash } from '../../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
-import { timeToNextTimer } from '../../../../../src/ts/store/named/replicated/leases/tick.js';
+import { historyBytes } from '../../../../../src/ts/store/features/history/state/history.js';
+import { renumberOutgoing, skipCounters } from '../../../../../src/ts/store/features/restores/state/counter_floor.js';
+import { timeToNextTimer } from '../../../../../src/ts/store/host/partitions/tick.js';
+import { tenantHash } from '../../../../../src/ts/store/queue/lanes/lane.js';
 import { bodies, keyed, LEASE_MS, type Message, NONCE } from './fixture.js';
 import { DAY_MS, Jobs } from './jobs.js';
 

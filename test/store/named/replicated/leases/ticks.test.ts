@@ -1,8 +1,8 @@
 /** When a partition asks for a tick, and the time that a command has. */
 import test from 'ava';
-import { HALF_SPEED } from '../../../../../src/ts/store/named/replicated/leases/command.js';
-import { TENANT_BURST_MS, TENANT_HEAD_START } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
-import { hasExpiredData, timeToNextTimer } from '../../../../../src/ts/store/named/replicated/leases/tick.js';
+import { hasExpiredData, timeToNextTimer } from '../../../../../src/ts/store/host/partitions/tick.js';
+import { HALF_SPEED } from '../../../../../src/ts/store/queue/command.js';
+import { TENANT_BURST_MS, TENANT_HEAD_START } from '../../../../../src/ts/store/queue/limits.js';
 import { START_MS } from './fixture.js';
 import { ONE_GROUP, SteppedQueue, upTo } from './stepped.js';
 

@@ -2,11 +2,11 @@
 import { mock } from 'node:test';
 import test from 'ava';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
-import { DeliveryRows, DeliveryState, RowField } from '../../../../../src/ts/store/named/replicated/leases/delivery.js';
-import { LeaseNumbers, NACK_OF_ABORTED } from '../../../../../src/ts/store/named/replicated/leases/lease_numbers.js';
-import { ENDED_LEASES_MAX, RECONCILED_READS_MAX } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
-import { RowTable } from '../../../../../src/ts/store/named/replicated/leases/row_table.js';
-import { Unsettled } from '../../../../../src/ts/store/named/replicated/leases/unsettled.js';
+import { ENDED_LEASES_MAX, RECONCILED_READS_MAX } from '../../../../../src/ts/store/queue/limits.js';
+import { DeliveryRows, DeliveryState, RowField } from '../../../../../src/ts/store/queue/tables/delivery.js';
+import { LeaseNumbers, NACK_OF_ABORTED } from '../../../../../src/ts/store/queue/tables/lease_numbers.js';
+import { RowTable } from '../../../../../src/ts/store/queue/tables/row_table.js';
+import { Unsettled } from '../../../../../src/ts/store/queue/tables/unsettled.js';
 import { like } from '../../../../support/like.js';
 import { encoded, refAt, SteppedQueue, upTo } from './stepped.js';
 

@@ -1,6 +1,6 @@
 /** A partition at feature level 2, and its conversion to level 3. */
 import test from 'ava';
-import { timeToNextTimer } from '../../../../../src/ts/store/named/replicated/leases/tick.js';
+import { timeToNextTimer } from '../../../../../src/ts/store/host/partitions/tick.js';
 import { like } from '../../../../support/like.js';
 import { bodies, keyed, LEASE_MS } from './fixture.js';
 import { ONE_GROUP, SteppedQueue } from './stepped.js';

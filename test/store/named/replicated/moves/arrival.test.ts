@@ -2,9 +2,9 @@
 import test from 'ava';
 import { QueueError } from '../../../../../src/ts/protocol/queues/errors.js';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
-import { Partition } from '../../../../../src/ts/store/named/replicated/leases/partition.js';
-import type { MoveStep } from '../../../../../src/ts/store/named/replicated/moves/apply.js';
-import { Arrival, stateChecksum } from '../../../../../src/ts/store/named/replicated/moves/arrival.js';
+import type { MoveStep } from '../../../../../src/ts/store/cluster/moves/state/apply.js';
+import { Arrival, stateChecksum } from '../../../../../src/ts/store/cluster/moves/state/arrival.js';
+import { Partition } from '../../../../../src/ts/store/queue/partition.js';
 import { SectionReader, SectionWriter } from '../../../../../src/ts/store/shared/sections.js';
 import { like } from '../../../../support/like.js';
 import { TestQueue } from '../leases/fixture.js';

@@ -3,11 +3,11 @@ import { complete } from '../../../../../src/ts/protocol/complete.js';
 import type { Move } from '../../../../../src/ts/protocol/messages.js';
 import { QueueError } from '../../../../../src/ts/protocol/queues/errors.js';
 import { FIRST_PARTITION_NUMBER } from '../../../../../src/ts/protocol/queues/limits.js';
-import { encodePartitionCommand } from '../../../../../src/ts/store/named/replicated/leases/command.js';
-import type { MoveStep } from '../../../../../src/ts/store/named/replicated/moves/apply.js';
-import { stateChecksum } from '../../../../../src/ts/store/named/replicated/moves/arrival.js';
-import { encodeMovedState } from '../../../../../src/ts/store/named/replicated/moves/moved_state.js';
-import { comparePlaces } from '../../../../../src/ts/store/named/replicated/moves/record_map.js';
+import type { MoveStep } from '../../../../../src/ts/store/cluster/moves/state/apply.js';
+import { stateChecksum } from '../../../../../src/ts/store/cluster/moves/state/arrival.js';
+import { encodeMovedState } from '../../../../../src/ts/store/cluster/moves/state/moved_state.js';
+import { comparePlaces } from '../../../../../src/ts/store/cluster/moves/state/record_map.js';
+import { encodePartitionCommand } from '../../../../../src/ts/store/queue/command.js';
 import { SectionWriter } from '../../../../../src/ts/store/shared/sections.js';
 import { Replica, START_MS, type TestQueue } from '../leases/fixture.js';
 

@@ -2,8 +2,8 @@
 import test from 'ava';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import { MovedError, placementAt } from '../../../../../src/ts/protocol/queues/placement.js';
-import { type MoveStep, resumesService } from '../../../../../src/ts/store/named/replicated/moves/apply.js';
-import { Placements } from '../../../../../src/ts/store/named/replicated/moves/placements.js';
+import { type MoveStep, resumesService } from '../../../../../src/ts/store/cluster/moves/state/apply.js';
+import { Placements } from '../../../../../src/ts/store/cluster/moves/state/placements.js';
 import { bodies, LEASE_MS, refusalOf, TestQueue } from '../leases/fixture.js';
 import { COPY, EPOCH, MOVE, Target } from './fixture.js';
 

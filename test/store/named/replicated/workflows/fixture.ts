@@ -9,17 +9,17 @@ import {
 } from '../../../../../src/ts/protocol/messages.js';
 import { UNREAD_SIGNALS_MAX } from '../../../../../src/ts/protocol/queues/limits.js';
 import { AfterFailure, StepKind } from '../../../../../src/ts/protocol/queues/workflows.js';
+import { hashOf } from '../../../../../src/ts/store/delivery/names.js';
 import {
   deliveredEntries,
   toUnread,
   type UnreadEntry,
-} from '../../../../../src/ts/store/named/master/workflows/journal_reader.js';
-import { hashOf } from '../../../../../src/ts/store/named/master/workflows/names.js';
-import type { RecordLocation } from '../../../../../src/ts/store/named/replicated/leases/message_ref.js';
-import { isUnread } from '../../../../../src/ts/store/named/replicated/workflows/journal_rows.js';
-import type { StepResult } from '../../../../../src/ts/store/named/replicated/workflows/journal_writer.js';
-import type { Journal } from '../../../../../src/ts/store/named/replicated/workflows/journals.js';
-import { LATE } from '../../../../../src/ts/store/named/replicated/workflows/signals.js';
+} from '../../../../../src/ts/store/features/workflows/master/journal_reader.js';
+import { isUnread } from '../../../../../src/ts/store/features/workflows/state/journal_rows.js';
+import type { StepResult } from '../../../../../src/ts/store/features/workflows/state/journal_writer.js';
+import type { Journal } from '../../../../../src/ts/store/features/workflows/state/journals.js';
+import { LATE } from '../../../../../src/ts/store/features/workflows/state/signals.js';
+import type { RecordLocation } from '../../../../../src/ts/store/queue/tables/message_ref.js';
 import { forwarded } from '../../forwarding/fixture.js';
 import { describe } from '../../workflows/fixture.js';
 import { COMMAND_OFFSET, type Leased, type Message } from '../leases/fixture.js';

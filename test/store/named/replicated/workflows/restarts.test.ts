@@ -3,12 +3,12 @@
 import test from 'ava';
 import { StrictOrder } from '../../../../../src/ts/protocol/queues/strict_order.js';
 import { AfterFailure } from '../../../../../src/ts/protocol/queues/workflows.js';
-import { deliveredEntries } from '../../../../../src/ts/store/named/master/workflows/journal_reader.js';
-import { hashOf, hashText } from '../../../../../src/ts/store/named/master/workflows/names.js';
-import { INSTANCE_STEPS_MAX } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
-import { StepBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
-import { JOURNAL_POSITIONS } from '../../../../../src/ts/store/named/replicated/workflows/journal_rows.js';
-import { ENTRY_OVERHEAD_BYTES } from '../../../../../src/ts/store/named/replicated/workflows/journals.js';
+import { hashOf, hashText } from '../../../../../src/ts/store/delivery/names.js';
+import { deliveredEntries } from '../../../../../src/ts/store/features/workflows/master/journal_reader.js';
+import { JOURNAL_POSITIONS } from '../../../../../src/ts/store/features/workflows/state/journal_rows.js';
+import { ENTRY_OVERHEAD_BYTES } from '../../../../../src/ts/store/features/workflows/state/journals.js';
+import { INSTANCE_STEPS_MAX } from '../../../../../src/ts/store/queue/limits.js';
+import { StepBudget } from '../../../../../src/ts/store/queue/step_budget.js';
 import { like } from '../../../../support/like.js';
 import { ackWith, forwarded } from '../../forwarding/fixture.js';
 import { keyed, level4Replica, level8Replica, refusalOf } from '../leases/fixture.js';

@@ -2,9 +2,9 @@
 import test from 'ava';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
 import { JOURNAL_ENTRIES_MAX, UNREAD_SIGNALS_MAX } from '../../../../../src/ts/protocol/queues/limits.js';
-import { hashOf } from '../../../../../src/ts/store/named/master/workflows/names.js';
-import { ENTRY_PLACES } from '../../../../../src/ts/store/named/replicated/workflows/journal_rows.js';
-import { endsWait } from '../../../../../src/ts/store/named/replicated/workflows/signals.js';
+import { hashOf } from '../../../../../src/ts/store/delivery/names.js';
+import { ENTRY_PLACES } from '../../../../../src/ts/store/features/workflows/state/journal_rows.js';
+import { endsWait } from '../../../../../src/ts/store/features/workflows/state/signals.js';
 import { like } from '../../../../support/like.js';
 import { level4Replica, level8Replica, refusalOf } from '../leases/fixture.js';
 import { TWO_GROUPS } from '../leases/jobs.js';

@@ -1,6 +1,6 @@
 /** A journal follows its message: through second copies, purges, the history and the dead-letter queue. */
 import test from 'ava';
-import { Phase } from '../../../../../src/ts/store/named/replicated/workflows/journals.js';
+import { Phase } from '../../../../../src/ts/store/features/workflows/state/journals.js';
 import { level4Replica, level8Replica } from '../leases/fixture.js';
 import { TWO_GROUPS } from '../leases/jobs.js';
 import { Flows, recordOf } from './fixture.js';

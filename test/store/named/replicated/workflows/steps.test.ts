@@ -5,8 +5,8 @@ import {
   JOURNAL_ENTRIES_MAX,
   WAITING_SEND_LIMITS,
 } from '../../../../../src/ts/protocol/queues/limits.js';
-import { hashOf } from '../../../../../src/ts/store/named/master/workflows/names.js';
-import { bytesMaxAt } from '../../../../../src/ts/store/named/replicated/workflows/journal_writer.js';
+import { hashOf } from '../../../../../src/ts/store/delivery/names.js';
+import { bytesMaxAt } from '../../../../../src/ts/store/features/workflows/state/journal_writer.js';
 import { like } from '../../../../support/like.js';
 import { forwarded } from '../../forwarding/fixture.js';
 import { level4Replica, refusalOf } from '../leases/fixture.js';

@@ -1,15 +1,15 @@
 /** The tables of workflows by themselves: what they answer, what they take, and what a snapshot restores. */
 import test from 'ava';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
-import { ENTRY_BYTES } from '../../../../../src/ts/store/named/replicated/leases/collections/number_map.js';
-import { REF_BYTES } from '../../../../../src/ts/store/named/replicated/leases/message_ref.js';
-import { NO_DETAILS } from '../../../../../src/ts/store/named/replicated/leases/outcomes.js';
-import { LANE_BYTES } from '../../../../../src/ts/store/named/replicated/leases/ref_chunk.js';
-import { StepBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
-import { Children } from '../../../../../src/ts/store/named/replicated/workflows/children.js';
-import { Journals } from '../../../../../src/ts/store/named/replicated/workflows/journals.js';
-import { KeptHistory } from '../../../../../src/ts/store/named/replicated/workflows/kept_history.js';
-import { PEER_BYTES, Spawned } from '../../../../../src/ts/store/named/replicated/workflows/spawned.js';
+import { Children } from '../../../../../src/ts/store/features/workflows/state/children.js';
+import { Journals } from '../../../../../src/ts/store/features/workflows/state/journals.js';
+import { KeptHistory } from '../../../../../src/ts/store/features/workflows/state/kept_history.js';
+import { PEER_BYTES, Spawned } from '../../../../../src/ts/store/features/workflows/state/spawned.js';
+import { ENTRY_BYTES } from '../../../../../src/ts/store/queue/collections/number_map.js';
+import { StepBudget } from '../../../../../src/ts/store/queue/step_budget.js';
+import { REF_BYTES } from '../../../../../src/ts/store/queue/tables/message_ref.js';
+import { NO_DETAILS } from '../../../../../src/ts/store/queue/tables/outcomes.js';
+import { LANE_BYTES } from '../../../../../src/ts/store/queue/tables/ref_chunk.js';
 import { SectionReader, SectionWriter } from '../../../../../src/ts/store/shared/sections.js';
 import { like } from '../../../../support/like.js';
 import { CHILDREN, Flows } from './fixture.js';

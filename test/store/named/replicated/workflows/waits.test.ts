@@ -1,9 +1,9 @@
 /** The commands that suspend a message, finish its waits and move their deadlines. */
 import test from 'ava';
 import { StepKind } from '../../../../../src/ts/protocol/queues/workflows.js';
-import { hashOf } from '../../../../../src/ts/store/named/master/workflows/names.js';
-import { bytesMaxAt } from '../../../../../src/ts/store/named/replicated/workflows/journal_writer.js';
-import { ENTRY_OVERHEAD_BYTES } from '../../../../../src/ts/store/named/replicated/workflows/journals.js';
+import { hashOf } from '../../../../../src/ts/store/delivery/names.js';
+import { bytesMaxAt } from '../../../../../src/ts/store/features/workflows/state/journal_writer.js';
+import { ENTRY_OVERHEAD_BYTES } from '../../../../../src/ts/store/features/workflows/state/journals.js';
 import { like } from '../../../../support/like.js';
 import { level4Replica, refusalOf } from '../leases/fixture.js';
 import { TWO_GROUPS } from '../leases/jobs.js';

@@ -2,7 +2,7 @@
 import type { ExecutionContext } from 'ava';
 import { hasReason } from '../../../../../src/ts/protocol/queues/errors.js';
 import { UNDO_PREFIX } from '../../../../../src/ts/protocol/queues/workflows.js';
-import { hashOf, hashText } from '../../../../../src/ts/store/named/master/workflows/names.js';
+import { hashOf, hashText } from '../../../../../src/ts/store/delivery/names.js';
 import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import type {
   SpawnPart,

@@ -5,9 +5,9 @@
  */
 
 import test from 'ava';
+import { StoreStateMachine } from '../../../../../src/ts/store/host/state/state_machine.js';
 import { QueueIndex } from '../../../../../src/ts/store/numbered/queue/queue_index.js';
 import type { ReadWindow } from '../../../../../src/ts/store/numbered/queue/read_window.js';
-import { StoreStateMachine } from '../../../../../src/ts/store/state/state_machine.js';
 import { like } from '../../../../support/like.js';
 import { NO_CURSOR } from '../../../requests.js';
 import { acknowledged, consume, ITEMS, inject, QUEUE, reported, setUp, tool } from '../planted_faults_setup.js';

@@ -1,11 +1,11 @@
 /** The tables that find messages by their `dedup_id`, and when a message enters and leaves them. */
 import test from 'ava';
 import { DedupMode } from '../../../../../../src/ts/common/queue_api/message_fields.js';
-import { partsOf } from '../../../../../../src/ts/store/named/replicated/leases/control/digest_columns.js';
-import { EarlierIds } from '../../../../../../src/ts/store/named/replicated/leases/control/earlier_ids.js';
-import { UniqueIds } from '../../../../../../src/ts/store/named/replicated/leases/control/unique_ids.js';
-import { digestOf } from '../../../../../../src/ts/store/named/replicated/leases/digests.js';
-import { eventCountsOf } from '../../../../../../src/ts/store/named/replicated/moves/event_counts.js';
+import { eventCountsOf } from '../../../../../../src/ts/store/cluster/moves/state/event_counts.js';
+import { partsOf } from '../../../../../../src/ts/store/features/dedup/state/digest_columns.js';
+import { EarlierIds } from '../../../../../../src/ts/store/features/dedup/state/earlier_ids.js';
+import { UniqueIds } from '../../../../../../src/ts/store/features/dedup/state/unique_ids.js';
+import { digestOf } from '../../../../../../src/ts/store/queue/digests.js';
 import { entriesLeftBy } from '../../../retained_entries.js';
 import { level4Replica } from '../fixture.js';
 import { DAY_MS, Jobs, PENDING, replacing, TWO_GROUPS } from '../jobs.js';

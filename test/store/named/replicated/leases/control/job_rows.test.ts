@@ -1,6 +1,6 @@
 /** What the rows of a single job mean, what they count, and when they go. */
 import test from 'ava';
-import { StepBudget } from '../../../../../../src/ts/store/named/replicated/leases/step_budget.js';
+import { StepBudget } from '../../../../../../src/ts/store/queue/step_budget.js';
 import { like } from '../../../../../support/like.js';
 import { level4Replica } from '../fixture.js';
 import { DAY_MS, Jobs, TWO_GROUPS } from '../jobs.js';

@@ -1,7 +1,7 @@
 /** The marks on purged delayed messages, when groups change or the messages have yet to be removed. */
 import test from 'ava';
-import { PurgedDelays } from '../../../../../../src/ts/store/named/replicated/leases/control/purged_delays.js';
-import { tenantHash } from '../../../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
+import { tenantHash } from '../../../../../../src/ts/store/queue/lanes/lane.js';
+import { PurgedDelays } from '../../../../../../src/ts/store/queue/purged_delays.js';
 import { NONCE } from '../fixture.js';
 import { DAY_MS, Jobs, TWO_GROUPS } from '../jobs.js';
 import { restored, withoutSteps } from './fixture.js';

@@ -1,8 +1,8 @@
 /** The commands that arrive while a replay or a purge has work left. */
 import { mock } from 'node:test';
 import test from 'ava';
-import { historySum } from '../../../../../../src/ts/store/named/replicated/leases/history.js';
-import { timeToNextTimer } from '../../../../../../src/ts/store/named/replicated/leases/tick.js';
+import { historySum } from '../../../../../../src/ts/store/features/history/state/history.js';
+import { timeToNextTimer } from '../../../../../../src/ts/store/host/partitions/tick.js';
 import { bodies, keyed, type Message } from '../fixture.js';
 import { TWO_GROUPS } from '../jobs.js';
 import { checkLanes } from '../lane_model.js';

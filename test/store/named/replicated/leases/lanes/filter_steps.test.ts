@@ -4,7 +4,7 @@ import { deepStrictEqual, ok } from 'node:assert';
 import test from 'ava';
 import { encode } from '../../../../../../src/ts/protocol/messages.js';
 import { StrictOrder, strictOrderFromJson } from '../../../../../../src/ts/protocol/queues/strict_order.js';
-import { isUnfinished } from '../../../../../../src/ts/store/named/replicated/leases/unfinished.js';
+import { isUnfinished } from '../../../../../../src/ts/store/queue/unfinished.js';
 import { Random } from '../../../../../support/random.js';
 import { type Leased, refusalOf, restoreFrom } from '../fixture.js';
 import { DAY_MS, replacing } from '../jobs.js';

@@ -1,6 +1,6 @@
 /** Groups with the setting `kinds`. `Jobs` restores a snapshot at each command, and `SteppedQueue` limits its steps. */
 import test from 'ava';
-import { PagedLinks } from '../../../../../../src/ts/store/named/replicated/leases/lanes/paged_links.js';
+import { PagedLinks } from '../../../../../../src/ts/store/queue/lanes/paged_links.js';
 import { bodies, type Message, Replica, refusalOf, restoreFrom, snapshotOf } from '../fixture.js';
 import { DAY_MS, Jobs, PENDING, replacing } from '../jobs.js';
 import { SteppedQueue, upTo } from '../stepped.js';

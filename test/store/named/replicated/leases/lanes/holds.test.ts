@@ -2,9 +2,9 @@
 import test from 'ava';
 import { HOLD_MS_MAX, HOLD_SCOPES } from '../../../../../../src/ts/common/queue_api/api_limits.js';
 import { SettleAction } from '../../../../../../src/ts/protocol/queues/methods.js';
-import { activityOf } from '../../../../../../src/ts/store/named/master/testing/activity.js';
-import { timeToNextTimer } from '../../../../../../src/ts/store/named/replicated/leases/tick.js';
-import { resumeClock } from '../../../../../../src/ts/store/named/replicated/moves/moved_state.js';
+import { resumeClock } from '../../../../../../src/ts/store/cluster/moves/state/moved_state.js';
+import { activityOf } from '../../../../../../src/ts/store/features/testing/master/activity.js';
+import { timeToNextTimer } from '../../../../../../src/ts/store/host/partitions/tick.js';
 import { LEASE_MS } from '../fixture.js';
 import { DAY_MS, Jobs, TWO_GROUPS } from '../jobs.js';
 

@@ -2,12 +2,12 @@
 import { deepStrictEqual as equal } from 'node:assert';
 import { mock } from 'node:test';
 import test from 'ava';
-import { PositionSet } from '../../../../../../src/ts/store/named/replicated/leases/collections/position_set.js';
-import { FirstCopies } from '../../../../../../src/ts/store/named/replicated/leases/lanes/first_copies.js';
-import { KeyChains } from '../../../../../../src/ts/store/named/replicated/leases/lanes/key_chains.js';
-import { LaneLists } from '../../../../../../src/ts/store/named/replicated/leases/lanes/lane_lists.js';
-import type { MessageRef } from '../../../../../../src/ts/store/named/replicated/leases/message_ref.js';
-import { MessageTable } from '../../../../../../src/ts/store/named/replicated/leases/message_table.js';
+import { PositionSet } from '../../../../../../src/ts/store/queue/collections/position_set.js';
+import { FirstCopies } from '../../../../../../src/ts/store/queue/lanes/first_copies.js';
+import { KeyChains } from '../../../../../../src/ts/store/queue/lanes/key_chains.js';
+import { LaneLists } from '../../../../../../src/ts/store/queue/lanes/lane_lists.js';
+import type { MessageRef } from '../../../../../../src/ts/store/queue/tables/message_ref.js';
+import { MessageTable } from '../../../../../../src/ts/store/queue/tables/message_table.js';
 import { Random } from '../../../../../support/random.js';
 import { refAt, upTo } from '../stepped.js';
 

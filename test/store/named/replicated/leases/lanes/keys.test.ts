@@ -1,7 +1,7 @@
 /** The order of a key and the limits of a group, around redrives, replays and cancellations. */
 import { mock } from 'node:test';
 import test from 'ava';
-import { UNSETTLED_MAX } from '../../../../../../src/ts/store/named/replicated/leases/limits.js';
+import { UNSETTLED_MAX } from '../../../../../../src/ts/store/queue/limits.js';
 import { bodies, keyed, restoreFrom } from '../fixture.js';
 import { TWO_GROUPS } from '../jobs.js';
 import { checkLanes } from '../lane_model.js';

@@ -1,8 +1,8 @@
 /** A purge of one tenant or key, and the commands between its steps. */
 import test from 'ava';
 import type { Init, PurgeMatchingCommand } from '../../../../../../src/ts/protocol/messages.js';
-import { digestOf } from '../../../../../../src/ts/store/named/replicated/leases/digests.js';
-import { scopedKeyHash, tenantHash } from '../../../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
+import { digestOf } from '../../../../../../src/ts/store/queue/digests.js';
+import { scopedKeyHash, tenantHash } from '../../../../../../src/ts/store/queue/lanes/lane.js';
 import { NONCE } from '../fixture.js';
 import { TWO_GROUPS } from '../jobs.js';
 import { ONE_GROUP, SteppedQueue } from '../stepped.js';

@@ -2,16 +2,13 @@
 import { deepStrictEqual as equal } from 'node:assert';
 import test from 'ava';
 import { DEFAULT_PRIORITY } from '../../../../../../src/ts/protocol/queues/limits.js';
-import { laneOf, priorityOf, tenantOf } from '../../../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
-import { LaneLists } from '../../../../../../src/ts/store/named/replicated/leases/lanes/lane_lists.js';
-import {
-  Scheduler,
-  type TenantLimits,
-} from '../../../../../../src/ts/store/named/replicated/leases/lanes/scheduler.js';
-import { Tenant } from '../../../../../../src/ts/store/named/replicated/leases/lanes/tenant.js';
-import { YIELD_LEASES_MIN } from '../../../../../../src/ts/store/named/replicated/leases/lanes/yielding.js';
-import { TENANT_BURST_MS, TENANT_HEAD_START } from '../../../../../../src/ts/store/named/replicated/leases/limits.js';
-import { MessageTable } from '../../../../../../src/ts/store/named/replicated/leases/message_table.js';
+import { laneOf, priorityOf, tenantOf } from '../../../../../../src/ts/store/queue/lanes/lane.js';
+import { LaneLists } from '../../../../../../src/ts/store/queue/lanes/lane_lists.js';
+import { Scheduler, type TenantLimits } from '../../../../../../src/ts/store/queue/lanes/scheduler.js';
+import { Tenant } from '../../../../../../src/ts/store/queue/lanes/tenant.js';
+import { YIELD_LEASES_MIN } from '../../../../../../src/ts/store/queue/lanes/yielding.js';
+import { TENANT_BURST_MS, TENANT_HEAD_START } from '../../../../../../src/ts/store/queue/limits.js';
+import { MessageTable } from '../../../../../../src/ts/store/queue/tables/message_table.js';
 import { Random } from '../../../../../support/random.js';
 import { encoded, upTo } from '../stepped.js';
 

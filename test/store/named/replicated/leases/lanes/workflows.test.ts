@@ -2,10 +2,10 @@
 import test from 'ava';
 import { DEFAULT_PRIORITY } from '../../../../../../src/ts/protocol/queues/limits.js';
 import { StepKind } from '../../../../../../src/ts/protocol/queues/workflows.js';
-import { laneOf } from '../../../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
-import { StepBudget } from '../../../../../../src/ts/store/named/replicated/leases/step_budget.js';
-import { hasUnconvertedWaits } from '../../../../../../src/ts/store/named/replicated/leases/tick.js';
-import { Phase } from '../../../../../../src/ts/store/named/replicated/workflows/journals.js';
+import { Phase } from '../../../../../../src/ts/store/features/workflows/state/journals.js';
+import { hasUnconvertedWaits } from '../../../../../../src/ts/store/host/partitions/tick.js';
+import { laneOf } from '../../../../../../src/ts/store/queue/lanes/lane.js';
+import { StepBudget } from '../../../../../../src/ts/store/queue/step_budget.js';
 import { type Leased, START_MS } from '../fixture.js';
 import { TWO_GROUPS } from '../jobs.js';
 import { ONE_GROUP, SteppedQueue } from '../stepped.js';

@@ -1,7 +1,7 @@
 /** Messages that are postponed repeatedly let others go first. The fixture restores a snapshot at each command. */
 import test from 'ava';
 import { SettleAction } from '../../../../../../src/ts/protocol/queues/methods.js';
-import { YIELD_LEASES_MAX } from '../../../../../../src/ts/store/named/replicated/leases/lanes/yielding.js';
+import { YIELD_LEASES_MAX } from '../../../../../../src/ts/store/queue/lanes/yielding.js';
 import { bodies, type Leased, type Message, Replica } from '../fixture.js';
 import { Jobs } from '../jobs.js';
 import { checkLanes } from '../lane_model.js';

@@ -1,8 +1,8 @@
 /** The backlog of feature level 2. Old logs are replayed with it, so none of these effects may change. */
 import test from 'ava';
 import type { QueueSettings } from '../../../../../../src/ts/protocol/messages.js';
-import { STEP_MESSAGES_MAX, UNSETTLED_MAX } from '../../../../../../src/ts/store/named/replicated/leases/limits.js';
-import { StepBudget } from '../../../../../../src/ts/store/named/replicated/leases/step_budget.js';
+import { STEP_MESSAGES_MAX, UNSETTLED_MAX } from '../../../../../../src/ts/store/queue/limits.js';
+import { StepBudget } from '../../../../../../src/ts/store/queue/step_budget.js';
 import { SectionWriter } from '../../../../../../src/ts/store/shared/sections.js';
 import { like } from '../../../../../support/like.js';
 import { bodies, keyed, LEASE_MS, level2Replica, START_MS } from '../fixture.js';

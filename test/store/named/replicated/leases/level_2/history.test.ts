@@ -4,10 +4,10 @@ import {
   hasOldHistory,
   historyBytes,
   trimHistory,
-} from '../../../../../../src/ts/store/named/replicated/leases/history.js';
-import { STEP_MESSAGES_MAX } from '../../../../../../src/ts/store/named/replicated/leases/limits.js';
-import { NO_RECORD } from '../../../../../../src/ts/store/named/replicated/leases/row_table.js';
-import { StepBudget } from '../../../../../../src/ts/store/named/replicated/leases/step_budget.js';
+} from '../../../../../../src/ts/store/features/history/state/history.js';
+import { STEP_MESSAGES_MAX } from '../../../../../../src/ts/store/queue/limits.js';
+import { StepBudget } from '../../../../../../src/ts/store/queue/step_budget.js';
+import { NO_RECORD } from '../../../../../../src/ts/store/queue/tables/row_table.js';
 import { level2Replica, START_MS } from '../fixture.js';
 import { SingleJobs } from '../single_jobs.js';
 

@@ -1,12 +1,8 @@
 /** The limits of leases/limits.ts, at their real sizes. */
 
 import test from 'ava';
-import { DIGEST_BYTES } from '../../../../../../src/ts/store/named/replicated/leases/digests.js';
-import {
-  DEDUP_IDS_MAX,
-  STEP_MESSAGES_MAX,
-  UNSETTLED_MAX,
-} from '../../../../../../src/ts/store/named/replicated/leases/limits.js';
+import { DIGEST_BYTES } from '../../../../../../src/ts/store/queue/digests.js';
+import { DEDUP_IDS_MAX, STEP_MESSAGES_MAX, UNSETTLED_MAX } from '../../../../../../src/ts/store/queue/limits.js';
 import { like } from '../../../../../support/like.js';
 import { bodies, keyed, level2Replica, refusalOf } from '../fixture.js';
 import { largeQueue } from '../limits_setup.js';

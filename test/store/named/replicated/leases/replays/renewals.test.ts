@@ -1,10 +1,10 @@
 /** The state behind `new_keys`: which messages a renewal reaches, how long it stays, and what it costs. */
 import test from 'ava';
-import { renewalOf } from '../../../../../../src/ts/store/named/replicated/leases/replays/new_keys.js';
+import { renewalOf } from '../../../../../../src/ts/store/features/identities/state/new_keys.js';
 import {
   RENEWAL_SET_MEMBERS_MIN,
   RENEWAL_SETS_MAX,
-} from '../../../../../../src/ts/store/named/replicated/leases/replays/renewals.js';
+} from '../../../../../../src/ts/store/features/identities/state/renewals.js';
 import { withCostlySteps } from '../../../costly_steps.js';
 import { level8Replica } from '../fixture.js';
 import { DAY_MS, Jobs, TWO_GROUPS } from '../jobs.js';

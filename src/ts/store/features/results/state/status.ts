@@ -1,0 +1,262 @@
+/** Derives the status of a message from the replicated state. It changes nothing. */
+import { type MessageOutcome, ResultNote } from '../../../../protocol/queues/methods.js';
+import { WAITING_FOR, type WaitKind } from '../../../../protocol/queues/workflows.js';
+import type { Times } from '../../../queue/command.js';
+import { tenantOf } from '../../../queue/lanes/lane.js';
+import { LaneGroup } from '../../../queue/lanes/lane_group.js';
+import type { LeaseGroup } from '../../../queue/lease_group.js';
+import { hasLostHistory, isLostLetter } from '../../../queue/lost_history.js';
+import type { Partition } from '../../../queue/partition.js';
+import { type Delivery, DeliveryState } from '../../../queue/tables/delivery.js';
+import type { MessageRef, RecordLocation } from '../../../queue/tables/message_ref.js';
+import { BULK_OUTCOMES, type Failure } from '../../../queue/tables/outcomes.js';
+import { NO_DEADLINE } from '../../../queue/tables/unsettled.js';
+
+/** The references that a partition has for one message id. */
+export interface MessageCopies {
+  readonly delayed: MessageRef | undefined;
+  /** In the order of their positions. All but the first come from redrives. */
+  readonly shared: readonly MessageRef[];
+}
+
+type ReadyReason = 'key' | 'tenant' | 'pause' | 'concurrency' | 'worker';
+
+/** The status of a message in one group. */
+export interface MessageStatus {
+  readonly state: 'ready' | 'in_flight' | 'delayed' | 'dead' | 'settled';
+  /** Has the location of the message's record, and its number of attempts. */
+  readonly ref: MessageRef;
+  /** Set if the group is done with the message. */
+  readonly outcome?: MessageOutcome;
+  readonly waiting_for?: 'delay' | 'retry' | 'hold' | 'dead_letter' | ReadyReason | WaitKind;
+  /** The id of the dead letter that blocks the key of a ready message. */
+  readonly blocked_by?: number;
+  /** Set for a dead letter that blocks its key. */
+  readonly blocks_key?: boolean;
+  /** By the wall clock: the end of the delay, the backoff, the lease or the hold. */
+  readonly due_ms?: number;
+  /** The last failed attempts, oldest first. */
+  readonly failures: readonly Failure[];
+  /** Whether the store had no space for some errors. */
+  readonly errors_omitted: boolean;
+  /** Set for the dead letter `history_lost`, which has no stored error. */
+  readonly is_history_lost?: boolean;
+  /** The last error of a dead letter, unless its last lease expired, or the reason of an abort. */
+  readonly reason?: RecordLocation | undefined;
+  /** A `ResultNote` about the result. */
+  readonly note: number;
+  readonly result: RecordLocation | null;
+  /** Set if the message has been aborted, and its handler still has the lease, is cleaning up or has failed. */
+  readonly abort_requested?: boolean;
+  /** For a replaced message: the id of the last message of its series. */
+  readonly replaced_by?: number;
+  /** By the wall clock: the start and the end of the last attempt, or 0, if the group keeps times. */
+  readonly started_ms?: number;
+  readonly finished_ms?: number;
+}
+
+/** A status, and the group that it is for. A queue without groups has one status, which is for no group. */
+export interface GroupStatus {
+  readonly group: LeaseGroup | undefined;
+  readonly status: MessageStatus;
+}
+
+/** It has a `note` only for an ack without a summary. */
+type Progress = Omit<MessageStatus, 'failures' | 'errors_omitted' | 'note' | 'result'> & { readonly note?: number };
+
+/**
+ * The status of a message in each group, or nothing if the partition does not have the message. This scans the parts of
+ * the tables that may have its id.
+ */
+export function statusesOf(partition: Partition, id: number, now: Times): GroupStatus[] {
+  const copies = { delayed: partition.delayed.table.firstWithId(id), shared: partition.messages.withId(id) };
+  const groups = partition.groups.size === 0 ? [undefined] : [...partition.groups.values()];
+  const statuses = groups.map((group) => statusOf(partition, group, id, copies, group?.dead.withId(id).at(-1), now));
+  const any = statuses.find((status) => status !== undefined);
+  if (any === undefined) return [];
+  // Only another group's dead letter is left of the message, so this group's outcome has left the history.
+  const forgotten = withDetails(undefined, { state: 'settled', ref: { ...any.ref, attempts: 0 }, outcome: 'unknown' });
+  return groups.map((group, at) => ({ group, status: statuses[at] ?? forgotten }));
+}
+
+/** The outcome of a message that a group has finished. Undefined if the partition's tables do not have it. */
+export function lastOutcomeOf(partition: Partition, group: LeaseGroup, id: number): MessageOutcome | undefined {
+  const copies = { delayed: partition.delayed.table.firstWithId(id), shared: partition.copiesOf(id) };
+  return (endedStatus(partition, group, id, copies) ?? settledStatus(group, id, copies.shared))?.outcome;
+}
+
+/** The status of one of a group's dead letters, whatever has happened to a replay of its message. */
+export function statusOfDeadLetter(group: LeaseGroup | undefined, dead: MessageRef): MessageStatus {
+  return withDetails(group, deadStatus(group, dead), dead);
+}
+
+/**
+ * The status of a message in a group, or in none if the queue has no group. Undefined if neither the partition nor the
+ * group has the message. `dead` is the group's dead letter for it, if there is one.
+ */
+export function statusOf(
+  partition: Partition,
+  group: LeaseGroup | undefined,
+  id: number,
+  copies: MessageCopies,
+  dead: MessageRef | undefined,
+  now: Times,
+): MessageStatus | undefined {
+  const ended = endedStatus(partition, group, id, copies);
+  const unsettled = ended === undefined ? unsettledStatus(partition, group, id, copies, now) : undefined;
+  if (unsettled !== undefined) return withDetails(group, unsettled);
+  const settled = ended ?? settledStatus(group, id, copies.shared);
+  if (dead === undefined) return settled && withDetails(group, settled);
+  // A replay leaves the dead letter in its list, but can give the message another outcome.
+  const is_replayed =
+    settled?.outcome !== undefined && ['acknowledged', 'purged', 'expired', 'aborted'].includes(settled.outcome);
+  const replayed = is_replayed && { outcome: settled.outcome, ...(settled.note && { note: settled.note }) };
+  return withDetails(group, { ...deadStatus(group, dead), ...replayed }, dead);
+}
+
+function deadStatus(group: LeaseGroup | undefined, dead: MessageRef): Progress {
+  const blocking = group?.placeholderOf(dead) && { blocks_key: true };
+  const cause = isLostLetter(group, dead.id)
+    ? { is_history_lost: true }
+    : { reason: group?.reasons.get(dead.position) };
+  return { state: 'dead', ref: dead, outcome: 'dead_lettered', ...cause, ...blocking };
+}
+
+function withDetails(group: LeaseGroup | undefined, progress: Progress, dead?: MessageRef): MessageStatus {
+  const { id } = progress.ref;
+  const outcomes = group instanceof LaneGroup ? group.outcomes : undefined;
+  const summary = outcomes?.summary(id);
+  const has_result = summary?.ending === 'acknowledged' && progress.outcome === 'acknowledged';
+  const failures = outcomes?.failures(id) ?? [];
+  if (dead !== undefined && failures.length === 0 && !progress.is_history_lost) {
+    // A dead letter outlasts the history, and then has only its last error.
+    failures.push({ attempt: dead.attempts, at_ms: dead.time_ms, location: progress.reason ?? null });
+  }
+  const [note, result] = has_result ? [summary.note, summary.location] : [ResultNote.NONE, null];
+  const errors_omitted = summary?.errors_omitted ?? false;
+  return { failures, errors_omitted, note, result, ...controlDetails(group, progress), ...progress };
+}
+
+/** The part of a status that comes from the group's aborts and times. */
+function controlDetails(group: LeaseGroup | undefined, { ref, state, outcome }: Progress): Partial<MessageStatus> {
+  const abort = outcome === 'dead_lettered' ? undefined : group?.control?.aborts.get(ref.id);
+  // The row of any other message is that of an earlier attempt, or from before a replay.
+  const has_times = state === 'in_flight' || outcome === 'acknowledged' || outcome === 'dead_lettered' || abort;
+  const times = has_times ? group?.control?.times.get(ref.id) : undefined;
+  const caught = outcome === undefined && group?.isAbortRequested(ref.id) && group.workflows?.aborts.of(group, ref.id);
+  return {
+    ...(outcome === 'dead_lettered' && group?.isAbortRequested(ref.id) && { abort_requested: true }),
+    ...(caught && { abort_requested: true, reason: caught.length > 0 ? caught : undefined }),
+    ...(abort && {
+      abort_requested: state === 'in_flight' || state === 'delayed',
+      reason: abort.length > 0 ? abort : undefined,
+    }),
+    ...(times && { started_ms: times.started_ms, finished_ms: times.finished_ms }),
+  };
+}
+
+/** The status of a message that an abort or a later send has ended, or a purge before it was due. */
+function endedStatus(
+  partition: Partition,
+  group: LeaseGroup | undefined,
+  id: number,
+  { delayed, shared }: MessageCopies,
+): Progress | undefined {
+  const { control } = partition;
+  const ref = delayed ?? shared[0];
+  if (control === null || ref === undefined || group?.unsettled.get(id) !== undefined) return undefined;
+  const abort = group?.control?.aborts.get(id);
+  // Such a message becomes the dead letter `history_lost` when it is due.
+  if (abort !== undefined && delayed !== undefined && hasLostHistory(partition, id)) return undefined;
+  if (abort?.awaits_redrive === 0 || (group === undefined && control.aborted.has(ref.position))) {
+    return { state: 'settled', ref: { ...ref, attempts: abort?.attempts ?? 0 }, outcome: 'aborted' };
+  }
+  if (delayed && group?.hasPurgedDelayed(delayed.position)) return { state: 'settled', ref, outcome: 'purged' };
+  const replaced_by = control.unique.replacementOf(id);
+  return replaced_by === 0 ? undefined : { state: 'settled', ref, outcome: 'replaced', replaced_by };
+}
+
+function unsettledStatus(
+  partition: Partition,
+  group: LeaseGroup | undefined,
+  id: number,
+  { delayed, shared }: MessageCopies,
+  now: Times,
+): Progress | undefined {
+  if (delayed !== undefined) return { state: 'delayed', ref: delayed, waiting_for: 'delay', due_ms: delayed.time_ms };
+  if (group === undefined) {
+    const ref = shared.find(({ position }) => position >= partition.history_end);
+    return ref && { state: 'ready', ref, waiting_for: 'worker' };
+  }
+  const delivery = group.unsettled.get(id);
+  const ref = delivery?.ref ?? group.backlogWith(id, shared)[0];
+  if (ref === undefined) return undefined;
+  if (delivery === undefined || delivery.state === DeliveryState.WAITING) {
+    const blocked_by = blockerOf(group, ref, delivery);
+    if (blocked_by !== 0) return { state: 'ready', ref, waiting_for: 'dead_letter', blocked_by };
+    const hold_left_ms =
+      group instanceof LaneGroup ? group.scheduler.holds.endFor(tenantOf(ref.lane)) - now.clock_ms : 0;
+    if (hold_left_ms > 0 && !group.entry.paused)
+      return { state: 'ready', ref, waiting_for: 'hold', due_ms: now.wall_ms + hold_left_ms };
+    return { state: 'ready', ref, waiting_for: readyReason(group, ref, delivery, now) };
+  }
+  const due_ms = delivery.is_on_wall_clock ? delivery.due_ms : now.wall_ms + delivery.due_ms - now.clock_ms;
+  if (delivery.state === DeliveryState.IN_FLIGHT) return { state: 'in_flight', ref, due_ms };
+  if (group.workflows?.awaitedChildrenOf(group, id).replaced) return { state: 'delayed', ref, waiting_for: 'children' };
+  const wait = group.workflows?.journals.waitOf(group, id);
+  if (wait !== undefined) {
+    const waiting_for = WAITING_FOR.get(wait.kind) ?? 'delay';
+    const has_deadline = delivery.is_on_wall_clock ? due_ms < NO_DEADLINE : Number.isFinite(wait.time_ms);
+    return { state: 'delayed', ref, waiting_for, ...(has_deadline && { due_ms }) };
+  }
+  return { state: 'delayed', ref, due_ms, waiting_for: delivery.is_postponed ? 'delay' : 'retry' };
+}
+
+/** The id of the first dead letter that a ready message waits behind, or 0. */
+function blockerOf(group: LeaseGroup, { key_hash }: MessageRef, delivery: Delivery | undefined): number {
+  if (group.blocked_keys === 0) return 0;
+  let id = 0;
+  for (let each = delivery ?? group.unsettled.lastOf(key_hash); each !== null; each = each.previous)
+    if (each.state === DeliveryState.PLACEHOLDER) id = each.id;
+  return id;
+}
+
+function readyReason(
+  group: LeaseGroup,
+  ref: MessageRef,
+  delivery: Delivery | undefined,
+  { clock_ms, restore_hold }: Times,
+): ReadyReason {
+  if (group.entry.paused || restore_hold) return 'pause';
+  const if_eligible = group instanceof LaneGroup && group.free_slots <= 0 ? 'concurrency' : 'worker';
+  if (!(group instanceof LaneGroup) || group.is_behind) return delivery?.previous ? 'key' : if_eligible;
+  const { scheduler } = group;
+  if (!scheduler.isEligible(ref.lane, ref.position)) return 'key';
+  const tenant = scheduler.tenantOf(ref.lane);
+  return tenant !== undefined && (scheduler.isSaturated(tenant) || scheduler.allowedAt(tenant) > clock_ms)
+    ? 'tenant'
+    : if_eligible;
+}
+
+function settledStatus(group: LeaseGroup | undefined, id: number, shared: readonly MessageRef[]): Progress | undefined {
+  const [first] = shared;
+  if (first === undefined) return undefined;
+  const settled = (outcome: NonNullable<Progress['outcome']>, attempts: number): Progress => ({
+    state: 'settled',
+    ref: { ...first, attempts },
+    outcome,
+  });
+  if (!(group instanceof LaneGroup)) return settled('unknown', 0);
+  const { outcomes } = group;
+  const summary = outcomes.summary(id);
+  // An open summary has the attempts of a message that was in flight when it was purged or expired.
+  const failed = (summary?.ending === 'open' && summary.attempts) || (outcomes.failures(id).at(-1)?.attempt ?? 0);
+  const bulk = BULK_OUTCOMES.find((outcome) => outcomes.bulk[outcome].has(first.position));
+  if (bulk !== undefined) return settled(bulk, failed);
+  // A redriven message keeps its open summary if it is purged.
+  if (summary?.ending === 'open') return settled('purged', failed);
+  if (summary !== undefined) return settled(summary.ending, summary.attempts);
+  // Only another group's redrive is left of the message, so this group's outcome has left the history.
+  if (group.isRedriven(first.position)) return settled('unknown', 0);
+  return { ...settled('acknowledged', 1), ...(outcomes.not_kept.has(first.position) && { note: ResultNote.NOT_KEPT }) };
+}

@@ -1,0 +1,97 @@
+/**
+ * The mode `once`, in which a `dedup_id` names one piece of work: a repetition is a duplicate, and any other use of the id
+ * is a conflict (docs/internals/deduplication.md).
+ */
+import type { SentMessage } from '../../../protocol/messages.js';
+import { type HolderState, NEVER_RUNS } from '../../../protocol/queues/dedup_conflict.js';
+import type { Holder } from '../../features/dedup/state/once_ids.js';
+import { lastOutcomeOf } from '../../features/results/state/status.js';
+import type { LaneGroup } from '../../queue/lanes/lane_group.js';
+import type { Partition } from '../../queue/partition.js';
+import { type MessageRef, movedRef, type RecordLocation, withKind } from '../../queue/tables/message_ref.js';
+import { NO_DETAILS } from '../../queue/tables/outcomes.js';
+
+/** If the groups of a message differ, the first of these is its state. One group that has run it is enough. */
+const PRECEDENCE: readonly HolderState[] = ['acknowledged', 'dead_lettered', ...NEVER_RUNS];
+
+/** Why a message cannot have its `dedup_id`. */
+export class Conflict {
+  /** The id of the message that has it, or its index if it is in the same send. */
+  readonly holder: number | { readonly index: number };
+  readonly state: HolderState;
+  readonly has_other_content: boolean;
+
+  constructor(holder: Conflict['holder'], state: HolderState, has_other_content: boolean) {
+    this.holder = holder;
+    this.state = state;
+    this.has_other_content = has_other_content;
+  }
+}
+
+/** The message that was sent with a digest in the mode `once`, for as long as it keeps that. */
+export function holderOf({ control, settings }: Partition, digest: Uint8Array, wall_ms: number): Holder | undefined {
+  return control?.once.find(digest, wall_ms - settings.dedup_window_ms);
+}
+
+/** Whether the `dedup_window_ms` of a holder still runs. */
+export function isInWindow({ settings }: Partition, { sent_ms }: Holder, wall_ms: number): boolean {
+  return sent_ms > wall_ms - settings.dedup_window_ms;
+}
+
+/** Returns the id of the message that a new one repeats, their conflict, or undefined if the `dedup_id` has no holder. */
+export function judgeOnce(partition: Partition, message: SentMessage, wall_ms: number): number | Conflict | undefined {
+  const holder = holderOf(partition, message.dedup_digest, wall_ms);
+  if (holder === undefined) return undefined;
+  const has_other_content = holder.content_hash !== message.content_hash;
+  // Within the window, a late retry of a send must not fail because its message was aborted meanwhile.
+  if (!has_other_content && isInWindow(partition, holder, wall_ms)) return holder.key;
+  const state = stateOf(partition, holder.key);
+  return has_other_content || NEVER_RUNS.includes(state)
+    ? new Conflict(holder.key, state, has_other_content)
+    : holder.key;
+}
+
+function stateOf(partition: Partition, id: number): HolderState {
+  const { control, lane_groups } = partition;
+  if (control === null || control.once.isOrphan(id)) return 'unknown';
+  if (partition.willRun(id)) return 'unfinished';
+  if (lane_groups.length === 0)
+    return partition.copiesOf(id).some(({ position }) => control.aborted.has(position)) ? 'aborted' : 'unknown';
+  const states = lane_groups.map((group) => stateIn(partition, group, id));
+  return PRECEDENCE.find((state) => states.includes(state)) ?? 'unknown';
+}
+
+/** The state of a message in a group that will not run it. */
+function stateIn(partition: Partition, group: LaneGroup, id: number): HolderState {
+  const outcome = lastOutcomeOf(partition, group, id);
+  if (outcome === 'acknowledged') return outcome;
+  if (outcome === 'aborted' || group.isAbortRequested(id)) return 'aborted';
+  if (group.dead.count > 0 && group.dead.firstWithId(id) !== undefined) return 'dead_lettered';
+  if (outcome === 'dead_lettered') return partition.settings.dead_letter_queue === '' ? 'dropped' : outcome;
+  if (outcome !== 'purged' && outcome !== 'expired') return 'unknown';
+  // If only a replay was discarded, the message has run.
+  const has_run = partition.copiesOf(id).some(({ position }) => group.outcomes.finished_before.has(position));
+  return has_run ? 'unknown' : outcome;
+}
+
+/**
+ * Stores a follow-up that has a conflict as a dead letter of each group that would have got it. It never enters a backlog,
+ * so it blocks no key. The queue must have a group.
+ */
+export function storeAsDeadLetter(partition: Partition, ref: MessageRef, reason: RecordLocation): void {
+  partition.shared?.append(ref, []);
+  const takers = partition.lane_groups.filter((group) => group.accepts(ref));
+  if (takers.length === 0) partition.unmatched += 1;
+  for (const group of partition.lane_groups) {
+    if (!takers.includes(group)) {
+      group.outcomes.bulk.skipped.add(ref.position);
+      continue;
+    }
+    const letter = movedRef(ref, partition.newPosition(), ref.time_ms);
+    group.dead.append(withKind(letter, ref.kind_hash));
+    group.reasons.append({ ...letter, lane: 0, kind_hash: 0, ...reason });
+    group.ledger.entered.add(ref);
+    group.ledger.settle(ref, 'dead_lettered');
+    group.outcomes.summarize(ref, 'dead_lettered', NO_DETAILS);
+  }
+}

@@ -1,0 +1,88 @@
+/**
+ * This folder keeps operators' commands from losing the undos of workflows (docs/internals/named-queues.md). The journals
+ * say which steps can be undone. This file has an index of that, so that a purge or a replay reads no journal.
+ */
+import type { SectionReader, SectionWriter } from '../../shared/sections.js';
+import { PositionSet } from '../collections/position_set.js';
+import type { LeaseGroup, MessageSource } from '../lease_group.js';
+import type { MessageRef } from './message_ref.js';
+
+/** What the journal of a workflow means for the commands that would remove or repeat its message. */
+export interface WorkflowMarks {
+  /** An abort would undo a step. No drop, cancel or purge removes the message without `force`, and it does not expire. */
+  readonly has_open_undos: boolean;
+  /** The workflow has had a step with an undo, and is not acknowledged. Only a replay with `new_keys` covers it. */
+  readonly blocks_replay: boolean;
+}
+
+/** A set of messages, with the positions of all their references in the partition's table. */
+class MarkedMessages {
+  readonly ids = new PositionSet();
+  readonly positions = new PositionSet();
+
+  set(source: Pick<MessageSource, 'copiesOf'>, id: number, is_member: boolean): void {
+    const change = is_member ? 'add' : 'delete';
+    if (this.ids[change](id)) for (const { position } of source.copiesOf(id)) this.positions[change](position);
+  }
+}
+
+/** The workflows of one group in one partition, by the two fields of their `WorkflowMarks`. */
+export class UndoMarks {
+  readonly open = new MarkedMessages();
+  readonly blocking_replay = new MarkedMessages();
+
+  /** The size with which the marks count against `STATE_BYTES_MAX`. It is 0 exactly if there are none. */
+  get state_bytes(): number {
+    const { open, blocking_replay } = this;
+    return open.ids.bytes + open.positions.bytes + blocking_replay.ids.bytes + blocking_replay.positions.bytes;
+  }
+
+  /** Notes a reference that a redrive has added to the partition's table, for any group. */
+  redriven({ id, position }: MessageRef): void {
+    for (const { ids, positions } of [this.open, this.blocking_replay]) if (ids.has(id)) positions.add(position);
+  }
+
+  /** Forgets a position that has left the partition's table. */
+  removed(position: number): void {
+    this.open.positions.delete(position);
+    this.blocking_replay.positions.delete(position);
+  }
+
+  /** Writes the ids and the positions of `open`, and then those of `blocking_replay`. */
+  encode(writer: SectionWriter): void {
+    for (const set of this.#sets()) set.encode(writer);
+  }
+
+  /** Fills an empty state. Throws LOG_CORRUPT. */
+  decode(reader: SectionReader): void {
+    for (const set of this.#sets()) set.decode(reader);
+  }
+
+  #sets(): PositionSet[] {
+    return [this.open, this.blocking_replay].flatMap(({ ids, positions }) => [ids, positions]);
+  }
+}
+
+/** Returns the marks of a group, and creates them if necessary. */
+export function useUndoMarks(group: LeaseGroup): UndoMarks {
+  group.undo_marks ??= new UndoMarks();
+  return group.undo_marks;
+}
+
+/** Updates the marks of a workflow. Call it whenever its journal may have changed them, and before the message dies. */
+export function markUndos(
+  source: Pick<MessageSource, 'copiesOf'>,
+  group: LeaseGroup,
+  id: number,
+  { has_open_undos, blocks_replay }: WorkflowMarks,
+): void {
+  if (group.undo_marks === null && !has_open_undos && !blocks_replay) return;
+  const marks = useUndoMarks(group);
+  marks.open.set(source, id, has_open_undos);
+  marks.blocking_replay.set(source, id, blocks_replay);
+}
+
+/** Whether an abort of a message would undo a step in a group. */
+export function hasOpenUndos({ undo_marks }: LeaseGroup, id: number): boolean {
+  return undo_marks?.open.ids.has(id) === true;
+}
