@@ -1,6 +1,8 @@
 /** Schedules in a backup, and in a recovery whose log has a gap. */
 import test from 'ava';
 import type { Init, ScheduleCommand } from '../../src/ts/protocol/messages.js';
+import { waitingSendsOf } from '../../src/ts/store/features/forwarding/state/waiting_sends.js';
+import { schedulesOf } from '../../src/ts/store/features/schedules/state/state.js';
 import { AfterGapMachine } from '../../src/ts/store/host/backup/after_gap.js';
 import { StoreRenewal } from '../../src/ts/store/host/backup/renewal.js';
 import { TwoCutMachine } from '../../src/ts/store/host/backup/two_cuts.js';
@@ -52,10 +54,10 @@ test('a backup keeps the changes and runs of schedules between its cuts, and rep
   restore(queue, new TwoCutMachine(1, first_cut));
   like(
     t,
-    [...(queue.partition.schedules?.after('') ?? []), 'end'],
+    [...(schedulesOf(queue.partition)?.after('') ?? []), 'end'],
     [{ name: 'kept', next_ms: START_MS + 3_000 }, { name: 'new', next_ms: START_MS + 2_000, paused: true }, 'end'],
   );
-  t.deepEqual([queue.drain(), queue.partition.waiting_sends.count], [['first', 'second'], 1]);
+  t.deepEqual([queue.drain(), waitingSendsOf(queue.partition).count], [['first', 'second'], 1]);
 });
 
 test('a recovery continues a schedule after the last run that survived a gap', (t) => {
@@ -67,6 +69,6 @@ test('a recovery continues a schedule after the last run that survived a gap', (
   const restored = new AfterGapMachine(1, last_before_gap, raise);
   restore(queue, restored, last_before_gap + 1);
   t.deepEqual(queue.drain(), ['run 1', 'run 3']);
-  t.is(queue.partition.schedules?.get('tick')?.next_ms, START_MS + 4_000);
-  t.truthy(queue.partition.schedules?.get('new'));
+  t.is(schedulesOf(queue.partition)?.get('tick')?.next_ms, START_MS + 4_000);
+  t.truthy(schedulesOf(queue.partition)?.get('new'));
 });

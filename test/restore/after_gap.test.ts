@@ -12,6 +12,7 @@ import { encode } from '../../src/ts/protocol/messages.js';
 import { Rebuilder } from '../../src/ts/restore/rebuild.js';
 import { asOneOfSeveralStores, newClusterId, serveTarget } from '../../src/ts/restore/target.js';
 import { encodeCatalogCommand } from '../../src/ts/store/cluster/catalog/state/feature.js';
+import { durableSourcesOf } from '../../src/ts/store/features/outbox/state/feature.js';
 import { encodeAdd, encodeCursors, encodeRelease } from '../../src/ts/store/host/state/command.js';
 import { StoreStateMachine } from '../../src/ts/store/host/state/state_machine.js';
 import { encodeDelay } from '../../src/ts/store/numbered/delayed/command.js';
@@ -111,7 +112,10 @@ test('the messages of a durable source after a gap are stored, and its number hi
   }
   const { ids, partitions } = await recoverWithout(2, commandsOf(queue));
   t.deepEqual([...ids.keys()], ['a', 'c']);
-  t.deepEqual([...([...partitions.values()][0]?.durable_sources.sequences ?? [])], [['db', 1]]);
+  t.deepEqual(
+    [...partitions.values()].flatMap((each) => [...durableSourcesOf(each).sequences]),
+    [['db', 1]],
+  );
 });
 
 test('one store of several gets a warning if its feature level rises, or if it is paused', async (t) => {

@@ -5,6 +5,7 @@ import { UNREAD_SIGNALS_MAX } from '../../../src/ts/protocol/queues/limits.js';
 import { StrictOrder } from '../../../src/ts/protocol/queues/strict_order.js';
 import { AfterFailure, StepKind } from '../../../src/ts/protocol/queues/workflows.js';
 import { hashOf } from '../../../src/ts/store/delivery/names.js';
+import { workflowsOf } from '../../../src/ts/store/features/workflows/state/slot.js';
 import type * as Fixture from '../../store/named/replicated/leases/fixture.js';
 import { entry } from './level_5_commands.js';
 import { valueOfCommands } from './recorded_logs.js';
@@ -75,7 +76,7 @@ function signalReads({ TestQueue }: typeof Fixture): Fixture.TestQueue {
   queue.apply('step', { id, lease, kind: StepKind.signal, ...entry('approved') });
   for (let id_hash = 1; id_hash <= UNREAD_SIGNALS_MAX; id_hash += 1)
     queue.apply('signal', { id, id_hash, is_watched: id_hash % 2 === 0, ...entry('vote') });
-  assert.equal(queue.partition.control?.workflows?.signal_reads.count, 1);
+  assert.equal(workflowsOf(queue.partition)?.signal_reads.count, 1);
   return queue;
 }
 

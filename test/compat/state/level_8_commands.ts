@@ -1,6 +1,7 @@
 /** Produces a log for each effect that feature level 8 has within one partition. */
 import assert from 'node:assert/strict';
 import { SettleAction } from '../../../src/ts/protocol/queues/methods.js';
+import { identitiesOf } from '../../../src/ts/store/features/identities/state/identities.js';
 import type * as Fixture from '../../store/named/replicated/leases/fixture.js';
 import { valueOfCommands } from './recorded_logs.js';
 
@@ -18,7 +19,10 @@ function stableKeys({ TestQueue }: typeof Fixture): Fixture.TestQueue {
     queue.nack(queue.receive(), { dead: true });
     queue.apply('dead_letters', { redrive: true, before: queue.partition.end_position, renewal });
   }
-  assert.deepEqual([queue.group().redrive_counts?.get(id)?.count, queue.group().renewals?.of(id)], [2, 7]);
+  assert.deepEqual(
+    [identitiesOf(queue.group())?.redrive_counts.get(id)?.count, identitiesOf(queue.group())?.renewals.of(id)],
+    [2, 7],
+  );
   queue.nack(queue.receive(), { dead: true });
   queue.apply('replay', {});
   assert.deepEqual([queue.drain(), queue.deadLetters()], [['plain', 'stable'], []]);
@@ -32,7 +36,8 @@ function largeRenewal({ TestQueue }: typeof Fixture): Fixture.TestQueue {
   const batch = Array.from({ length: 1_000 }, () => 'x');
   const ids = Array.from({ length: LARGE_REPLAY_SENDS }, () => queue.send(batch).ids).flat();
   queue.apply('replay', { renewal: 7 }, { group_id: 2 });
-  const renewalsAtEnds = (): unknown[] => [0, -1].map((at) => queue.group(2).renewals?.of(ids.at(at) ?? 0));
+  const renewalsAtEnds = (): unknown[] =>
+    [0, -1].map((at) => identitiesOf(queue.group(2))?.renewals.of(ids.at(at) ?? 0));
   assert.deepEqual(renewalsAtEnds(), [7, 0]);
   queue.ack(queue.receive({ group_id: 2, max: 100 }));
   queue.tick();
@@ -82,7 +87,7 @@ function reversedPurges({ TestQueue }: typeof Fixture): Fixture.TestQueue {
     queue.send(['ready', { body: 'delayed', delay_ms: 5_000 }]);
     for (const group_id of purgers) queue.apply('purge', {}, { group_id });
     queue.tick();
-    assert.equal(queue.partition.control?.purged_delays.due_times.count, purgers.length - 1);
+    assert.equal(queue.partition.sparse?.purged_delays.due_times.count, purgers.length - 1);
     queue.apply('replay', { only_purged: true });
     queue.tick(4_999);
     assert.deepEqual(queue.drain(), ['ready']);

@@ -2,6 +2,9 @@
 import { hash } from 'node:crypto';
 import type { Command } from '../../../src/ts/paxos/replicated_log.js';
 import { decode } from '../../../src/ts/protocol/messages.js';
+import { waitingSendsOf } from '../../../src/ts/store/features/forwarding/state/waiting_sends.js';
+import { schedulesOf } from '../../../src/ts/store/features/schedules/state/state.js';
+import { encodePartition } from '../../../src/ts/store/host/partitions/format.js';
 import { CommandKind, decodeCommand } from '../../../src/ts/store/host/state/command.js';
 import { SectionWriter } from '../../../src/ts/store/shared/sections.js';
 import type { Replica } from '../replica/replica.js';
@@ -48,7 +51,7 @@ export class MoveRules {
       const epoch = partitions.placements.find(id)?.frozen_for;
       if (!epoch) continue;
       const writer = new SectionWriter(0);
-      partition.encode(writer);
+      encodePartition(partition, writer);
       const digest = hash('md5', Buffer.concat(writer.parts()));
       if ((this.#frozen.get(epoch) ?? digest) !== digest) this.#world.violation(`frozen copy changed: ${name}`);
       this.#frozen.set(epoch, digest);
@@ -86,9 +89,16 @@ export class MoveRules {
       step === 'activate' && content && store.features(group).partitions.find(content.queue_uid, content.queue_id);
     if (arrived) {
       const [first] = arrived.groups.values();
-      const { delayed, waiting_sends, schedules, control } = arrived;
+      const { delayed } = arrived;
+      const [waiting_sends, schedules] = [waitingSendsOf(arrived), schedulesOf(arrived)];
       const counts = [first?.unsettled.in_flight.size, first?.unsettled.delayed_count, first?.dead.count];
-      for (const [at, has] of [...counts, delayed.table.count, waiting_sends.count, schedules, control].entries()) {
+      for (const [at, has] of [
+        ...counts,
+        delayed.table.count,
+        waiting_sends.count,
+        schedules,
+        arrived.sparse,
+      ].entries()) {
         if (has) world.sometimes(`a partition arrives with ${CONTENTS[at]}`);
       }
       world.sometimes('a partition arrives');

@@ -3,6 +3,7 @@
  * after each command. They recompute what is eligible, and do not trust the scheduler's own lists.
  */
 
+import { workflowsOf } from '../../../src/ts/store/features/workflows/state/slot.js';
 import type { LeaseReply } from '../../../src/ts/store/queue/grant.js';
 import { priorityOf, tenantOf } from '../../../src/ts/store/queue/lanes/lane.js';
 import type { LaneGroup } from '../../../src/ts/store/queue/lanes/lane_group.js';
@@ -165,7 +166,8 @@ export class LaneRules {
  * Whether all leases are first attempts of workflow children. A master that is short of memory grants these regardless
  * of priority and tenant, so that their parents can finish. This function does not check the master's memory.
  */
-function startsOnlyChildren({ workflows }: LaneGroup, granted: readonly Delivery[]): boolean {
+function startsOnlyChildren(group: LaneGroup, granted: readonly Delivery[]): boolean {
+  const workflows = workflowsOf(group);
   if (!workflows?.spawned.targets.size) return false;
   return granted.every(({ id, attempts }) => attempts === 1 && workflows.children.unfinished.get(id) !== undefined);
 }

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import type { Command } from '../../../src/ts/paxos/replicated_log.js';
 import { decode } from '../../../src/ts/protocol/messages.js';
 import { CATALOG_GROUP } from '../../../src/ts/store/cluster/catalog/state/feature.js';
-import { PARTITION_FORMAT } from '../../../src/ts/store/queue/command.js';
+import { PARTITION_FORMAT } from '../../../src/ts/store/host/partitions/command_format.js';
 import { TableId } from '../../../src/ts/store/queue/tables/message_table.js';
 import { Violation } from '../replica/checker.js';
 import type { Replica } from '../replica/replica.js';

@@ -4,6 +4,7 @@
  */
 import type { ScheduleDefinition, ScheduleEntry } from '../../../src/ts/protocol/messages.js';
 import { hasReason } from '../../../src/ts/protocol/queues/errors.js';
+import { schedulesOf } from '../../../src/ts/store/features/schedules/state/state.js';
 import { definitionOf, headerOf, scheduledFor } from '../../store/named/schedules/fixture.js';
 import type { Replica } from '../replica/replica.js';
 import { type Client, type Clients, isMemoryRefusal } from './clients.js';
@@ -62,8 +63,8 @@ export class ScheduledQueue {
   /** Notes the schedules that an instance has created. */
   applied({ store }: Replica, paxos_group: number): void {
     if (this.#first_ms.size === this.#fields.size) return;
-    for (const { schedules } of store.features(paxos_group).partitions.values()) {
-      for (const { name, next_ms } of schedules?.after('') ?? []) {
+    for (const partition of store.features(paxos_group).partitions.values()) {
+      for (const { name, next_ms } of schedulesOf(partition)?.after('') ?? []) {
         if (!this.#first_ms.has(name)) this.#first_ms.set(name, next_ms);
       }
     }

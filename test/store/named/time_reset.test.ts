@@ -3,6 +3,7 @@ import { mock } from 'node:test';
 import test, { type ExecutionContext } from 'ava';
 import { clockReport } from '../../../src/ts/store/features/time/master/clock_report.js';
 import { hasFutureTimes } from '../../../src/ts/store/features/time/state/future_times.js';
+import { useWorkflows } from '../../../src/ts/store/features/workflows/state/hooks.js';
 import { END_PRECISION_MS } from '../../../src/ts/store/queue/limits.js';
 import { GroupSequences, SEQUENCE_LIMITS } from '../../../src/ts/store/shared/producer_sequences.js';
 import type { NewQueueSettings } from '../../../src/ts/store_client/queues/catalog/catalog_client.js';
@@ -206,7 +207,7 @@ test('a producer that was evicted while the time was ahead does not make later s
 
 test('the journals of later dead letters do not count as released', async (t) => {
   const { whileAhead, send, reset, store, clock } = await start(t);
-  const workflows = store.partition('jobs').useControl().useWorkflows();
+  const workflows = useWorkflows(store.partition('jobs'));
   await whileAhead(async () => {
     await send('a');
     workflows.released_ms = clock.wall_ms();

@@ -6,8 +6,9 @@ import { checkReceiver } from '../../protocol/queues/push.js';
 import { passesFilter } from '../../protocol/queues/record_kind.js';
 import { needsDeclaration, undeclaredError } from '../../protocol/queues/stable_keys.js';
 import { type RpcCaller, SMALL_REPLY_BYTES_MAX } from '../../rpc/server/connection.js';
-import { renewalOf } from '../features/identities/state/new_keys.js';
+import { identitiesOf, renewalOf } from '../features/identities/state/identities.js';
 import { deliveredEntries, readEntries } from '../features/workflows/master/journal_reader.js';
+import { workflowsOf } from '../features/workflows/state/slot.js';
 import type { QueueContext } from '../host/context.js';
 import type { RecordReader } from '../host/record_reader.js';
 import { digestOf, digestText } from '../queue/digests.js';
@@ -109,9 +110,10 @@ export class Leasing {
   ): LeaseResponse | Promise<LeaseResponse> {
     const context = this.#context;
     const group = context.find(target)?.groups.get(target.group_id);
-    const workflows = group?.workflows;
+    const workflows = workflowsOf(group);
     // A later command may have removed a message with its journal, and a handler would then repeat its finished steps.
-    const grants = workflows ? granted.filter(({ id, lease }) => group.unsettled.get(id)?.lease === lease) : granted;
+    const grants =
+      group && workflows ? granted.filter(({ id, lease }) => group.unsettled.get(id)?.lease === lease) : granted;
     if (grants.length > 0) {
       // The journals of a group that has been deleted or moved are out of reach, so this throws without the group.
       const leasing = group ?? context.partition(target).group(target.group_id);
@@ -122,7 +124,10 @@ export class Leasing {
     const needs_confirmation =
       request.confirms && wait.may_have_vanished && context.unconfirmed.add(target, grants, lease_ms);
     // Like the journals, the renewals may change while the records are read.
-    const renewals = group?.renewals && grants.map(({ id }) => renewalOf(group, id));
+    const renewals =
+      group && identitiesOf(group)?.renewals.is_empty === false
+        ? grants.map(({ id }) => renewalOf(group, id))
+        : undefined;
     const toReply = (records: readonly Uint8Array[], steps?: readonly JournalEntry[][]): LeaseResponse => {
       const messages = grants.map(({ id, lease, attempt, isolate, first_received_at_ms }, index) => {
         const last_attempt = group?.isLastAttempt(id, attempt) === true;

@@ -29,6 +29,7 @@ import { identityOfSent } from '../features/identities/master/identities.js';
 import { NO_OUTBOX_ID, withOriginals, withOutboxRows } from '../features/outbox/master/outbox_rows.js';
 import { checkDurableSource } from '../features/outbox/master/source_check.js';
 import type { ShareBalancer } from '../features/shares/master/balancer.js';
+import { workflowsOf } from '../features/workflows/state/slot.js';
 import { type QueueContext, RefusalError, targetOf } from '../host/context.js';
 import { checkSend, isStored, type StoredSend } from '../host/partitions/append.js';
 import { contentHash, digestOf, digestText, kindHash, NO_DIGEST } from '../queue/digests.js';
@@ -153,9 +154,10 @@ function keyToStore({ key, dedup_id, dedup_mode }: QueueMessage): string {
 }
 
 /** Two full queues whose workflows have children in each other must take those children, or neither would drain. */
-function endsMutualWait({ control }: Partition, { has_children, waiting_source }: SendRequest): boolean {
-  if (!has_children || control?.workflows?.needs_children !== true) return false;
-  return [...control.workflows.spawned.targets.values()].some((to) => waiting_source.startsWith(`${to.queue_uid}/`));
+function endsMutualWait(partition: Partition, { has_children, waiting_source }: SendRequest): boolean {
+  const workflows = workflowsOf(partition);
+  if (!has_children || workflows?.needs_children !== true) return false;
+  return [...workflows.spawned.targets.values()].some((to) => waiting_source.startsWith(`${to.queue_uid}/`));
 }
 
 function checkChild(partition: Partition, parent: MessageParent, waiting_source: string): void {

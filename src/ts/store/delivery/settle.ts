@@ -5,6 +5,7 @@ import { checkArgument, checkInteger } from '../../protocol/queues/errors.js';
 import { checkBatch, LEASE_MS_MAX } from '../../protocol/queues/limits.js';
 import { SettleAction } from '../../protocol/queues/methods.js';
 import { proposeAckWithSends } from '../features/forwarding/master/waiting_send_methods.js';
+import { isAbortPending } from '../features/workflows/state/abort_requests.js';
 import type { QueueContext } from '../host/context.js';
 import type { RecordReader } from '../host/record_reader.js';
 import { tenantOf } from '../queue/lanes/lane.js';
@@ -140,7 +141,7 @@ export class Settling {
         if (applied[at]) this.#context.holders.reported(group, id, leases[at] ?? 0, settlement.progress);
       }
     }
-    const abort_requested = [...ids.keys()].filter((at) => applied[at] && group.isAbortPending(ids[at] ?? 0));
+    const abort_requested = [...ids.keys()].filter((at) => applied[at] && isAbortPending(group, ids[at] ?? 0));
     return { applied, abort_requested, deadlines: this.#laterDeadlines(target, settlement) };
   }
 

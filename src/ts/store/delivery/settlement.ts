@@ -11,6 +11,7 @@ import {
   RESULT_BYTES_MAX,
 } from '../../protocol/queues/limits.js';
 import { ResultNote, SettleAction } from '../../protocol/queues/methods.js';
+import { workflowsOf } from '../features/workflows/state/slot.js';
 import type { QueueContext } from '../host/context.js';
 import { LaneGroup } from '../queue/lanes/lane_group.js';
 import type { LeaseGroup } from '../queue/lease_group.js';
@@ -73,6 +74,6 @@ export function hasRoomForDetails(context: QueueContext, target: QueueTarget, id
   const partition = context.partition(target);
   // A large spawn keeps its children's queue at the memory limit, and their parent must still get their results.
   const goesToParent = (id: number): boolean =>
-    partition.control?.workflows?.children.reportsResult(id, target.group_id) === true;
+    workflowsOf(partition)?.children.reportsResult(id, target.group_id) === true;
   return has_space && (context.memory.hasRoom(partition) || ids.some(goesToParent));
 }

@@ -1,3 +1,4 @@
+import { workflowsOf } from '../features/workflows/state/slot.js';
 import { NumberMap } from '../queue/collections/number_map.js';
 import type { LeaseGrant } from '../queue/grant.js';
 import type { LeaseGroup } from '../queue/lease_group.js';
@@ -77,7 +78,7 @@ export class Timings {
 
   /** Steps and waits reset the attempts of a workflow, so its later runs are first attempts too. */
   #hasRunBefore(id: number): boolean {
-    const journals = this.#group.workflows?.journals;
+    const journals = workflowsOf(this.#group)?.journals;
     const journal = journals?.get(this.#group, id);
     return journal !== undefined && (journal.entries > 0 || journals?.sections.generation.get(journal) !== undefined);
   }

@@ -28,6 +28,7 @@ import { WaitingLines } from '../delivery/subscriptions/waiting_lines.js';
 import { handleWatch } from '../delivery/watch.js';
 import { Forwarder } from '../features/forwarding/master/forwarder.js';
 import { waitingSendMethods } from '../features/forwarding/master/waiting_send_methods.js';
+import { waitingSendsOf } from '../features/forwarding/state/waiting_sends.js';
 import { sourceMethods } from '../features/outbox/master/source_methods.js';
 import { PushMethods } from '../features/push/master/push_methods.js';
 import { BackupWatch } from '../features/restores/master/backup_watch.js';
@@ -377,7 +378,9 @@ export class NamedQueues implements PartitionListener {
 
   /** Checks that every message that entered a lease group or the waiting sends has left them or is in their tables. */
   #reconcile(partitions: Iterable<Partition>): void {
-    for (const { queue_id, groups, messages, waiting_sends } of partitions) {
+    for (const partition of partitions) {
+      const { queue_id, groups, messages } = partition;
+      const waiting_sends = waitingSendsOf(partition);
       const compare = (consumer_group: number | null, entered: MessageSum, accounted: MessageSum): void => {
         const expected = toDigest(entered);
         const found = toDigest(accounted);

@@ -1,5 +1,7 @@
 import { SOURCES_MAX } from '../../protocol/queues/limits.js';
 import type { LimitStatus, LimitUsage, SendLimit } from '../../protocol/queues/send_limits.js';
+import { waitingSendsOf } from '../features/forwarding/state/waiting_sends.js';
+import { durableSourcesOf } from '../features/outbox/state/feature.js';
 import { MAX_BYTES_ID } from '../queue/limit_shares.js';
 import type { Partition } from '../queue/partition.js';
 import { LimitRefusals } from '../shared/limit_refusals.js';
@@ -66,11 +68,11 @@ export class QueueLimits {
       usage('state', state),
       usage(
         'sources',
-        fullest(({ durable_sources }) => durable_sources.sequences.size / SOURCES_MAX),
+        fullest((partition) => durableSourcesOf(partition).sequences.size / SOURCES_MAX),
       ),
       usage(
         'waiting_sends',
-        fullest(({ waiting_sends }) => waiting_sends.used_fraction),
+        fullest((partition) => waitingSendsOf(partition).used_fraction),
       ),
     ];
   }

@@ -6,7 +6,7 @@ import { StrictOrder } from '../../protocol/queues/strict_order.js';
 import type { CommandContext } from './command.js';
 import { digestText } from './digests.js';
 import type { LeaseGroup } from './lease_group.js';
-import { revokeSuccessors } from './settle.js';
+import { assertTransition } from './life_cycle.js';
 import { isSuspect, otherSuspectsMax } from './suspects.js';
 import { type Delivery, DeliveryState } from './tables/delivery.js';
 import { EXPIRED, LOST } from './tables/lease_numbers.js';
@@ -21,16 +21,21 @@ export interface LeaseGrant extends RecordLocation {
   readonly first_received_at_ms: number;
 }
 
+/** Chooses the next message for a reply in place of the scheduler. It returns undefined if it has no more. */
+export type PickMessage = () => MessageRef | undefined;
+
 /** Leases messages of a group. `has_space` is false once the Paxos group's state has reached its limit. */
 export function grantLeases(
   group: LeaseGroup,
   command: LeaseCommand,
   now: CommandContext,
   has_space: boolean,
+  pick?: PickMessage,
 ): LeaseGrant[] {
   const { unsettled } = group;
-  const reply = new LeaseReply(group, command, now);
+  const reply = new LeaseReply(group, command, now, pick);
   const repeated = unsettled.leasedBy(reply.request);
+  // A request that is repeated gets the same leases again.
   if (repeated.length > 0 || group.entry.paused || now.restore_hold) {
     for (const delivery of repeated) {
       unsettled.setState(delivery, DeliveryState.IN_FLIGHT, Math.max(delivery.due_ms, reply.deadline_ms));
@@ -56,7 +61,7 @@ export class LeaseReply {
   readonly grants: LeaseGrant[] = [];
   readonly request: string;
   readonly deadline_ms: number;
-  readonly children_from: number;
+  readonly pick: PickMessage | undefined;
   readonly is_draining: boolean;
   readonly #group: LeaseGroup;
   readonly #per_key: number;
@@ -67,10 +72,10 @@ export class LeaseReply {
   /** The suspects that the worker's process holds, with those of this reply. It stays 0 if the process had none. */
   #suspects: number;
 
-  constructor(group: LeaseGroup, command: LeaseCommand, now: CommandContext) {
+  constructor(group: LeaseGroup, command: LeaseCommand, now: CommandContext, pick?: PickMessage) {
     this.request = digestText(command.request_digest);
     this.deadline_ms = now.clock_ms + (command.lease_ms || group.settings.lease_ms);
-    this.children_from = command.children_from;
+    this.pick = pick;
     this.is_draining = command.is_draining;
     this.#group = group;
     this.#per_key = group.settings.strict_order === StrictOrder.ALWAYS ? 1 : command.per_key;
@@ -123,12 +128,13 @@ export class LeaseReply {
   /** Leases a message that the reply admits. */
   add(delivery: Delivery, ref: MessageRef): void {
     const group = this.#group;
+    assertTransition(delivery, 'lease');
     // Expired leases of this key could still be acknowledged until now.
     group.endLease(delivery, delivery.is_expiry_counted ? EXPIRED : LOST);
-    revokeSuccessors(group, delivery);
+    group.revokeSuccessors(delivery);
     delivery.lease = group.leases.issue();
     delivery.attempts += 1;
-    group.workflows?.leased(group, ref.id);
+    for (const feature of group.features.hooks) feature.leased?.(group, ref.id);
     delivery.first_received_ms ||= this.#wall_ms;
     group.unsettled.setState(delivery, DeliveryState.IN_FLIGHT, this.deadline_ms);
     if (this.request !== '') group.unsettled.joinBatch(delivery, this.request);
@@ -161,7 +167,7 @@ export class LeaseReply {
   }
 
   #sizeOf({ id, length }: MessageRef): number {
-    return length + (this.#group.workflows?.journals.replyBytes(this.#group, id) ?? 0);
+    return length + (this.#group.progressOf(id)?.reply_bytes ?? 0);
   }
 }
 

@@ -1,31 +1,34 @@
 import type { GroupEntry, QueueEntry, QueueSettings } from '../../protocol/messages.js';
 import { blocksKeys, StrictOrder } from '../../protocol/queues/strict_order.js';
-import { freeRenewal } from '../features/identities/state/new_keys.js';
-import { countRedrive, freeRedriveCount, type RedriveCounts } from '../features/identities/state/redrive_counts.js';
-import type { Renewals } from '../features/identities/state/renewals.js';
-import { AbortState } from '../features/workflows/state/aborts.js';
-import type { Workflows } from '../features/workflows/state/state.js';
 import type { SectionReader, SectionWriter } from '../shared/sections.js';
-import type { GroupControl } from './aborts.js';
+import type { GroupAborts } from './aborts.js';
 import type { CommandContext } from './command.js';
+import type { Features, Progress } from './feature.js';
 import type { LeaseReply } from './grant.js';
 import type { KindFilter } from './lanes/kind_filter.js';
+import { transition } from './life_cycle.js';
 import { RECONCILED_READS_MAX, STATE_WEIGHTS } from './limits.js';
-import type { JobControl, Retries } from './sparse_state.js';
+import type { SparseGroupState, SparseState } from './sparse_state.js';
 import type { StepBudget } from './step_budget.js';
 import type { DelayedMessages } from './tables/delayed_messages.js';
-import { type Delivery, DeliveryState } from './tables/delivery.js';
+import type { Delivery } from './tables/delivery.js';
+import type { LastPurge } from './tables/last_purge.js';
 import { LeaseNumbers, LOST } from './tables/lease_numbers.js';
 import { Ledger, type Outcome } from './tables/ledger.js';
 import { type MessageRef, MessageSum, movedRef, type RecordLocation, withKind } from './tables/message_ref.js';
 import { MessageTable, type Relocatable, TableId } from './tables/message_table.js';
-import type { Details } from './tables/outcomes.js';
+import type { Details, Outcomes } from './tables/outcomes.js';
+import type { Retries } from './tables/own_retries.js';
 import { type StayingLetters, useStayingLetters } from './tables/staying_letters.js';
 import { hasOpenUndos, type UndoMarks } from './tables/undo_marks.js';
 import { Unsettled } from './tables/unsettled.js';
 
 /** The part of a partition that its groups use. */
 export interface MessageSource {
+  readonly features: Features<LeaseGroup>;
+  readonly settings: QueueSettings;
+  /** The groups, or none while the partition has the form of feature level 2. */
+  readonly lane_groups: readonly GroupWithOutcomes[];
   /** The messages that have become ready, in that order. */
   readonly messages: MessageTable;
   readonly delayed: DelayedMessages;
@@ -37,7 +40,7 @@ export interface MessageSource {
   /** The time of that command on the wall clock. */
   readonly wall_ms: number;
   /** Null until a command has needed it. */
-  readonly control: JobControl | null;
+  readonly sparse: SparseState | null;
   /** The position that `newPosition` returns next. */
   readonly end_position: number;
   /** Whether commands may apply a `MessageRun` at once. */
@@ -50,8 +53,28 @@ export interface MessageSource {
   copiesOf(id: number): MessageRef[];
   /** Returns a position that is higher than all earlier ones. */
   newPosition(): number;
-  /** Returns `control`, and creates it if necessary. */
-  useControl(): JobControl;
+  /** Returns `sparse`, and creates it if necessary. */
+  useSparse(): SparseState;
+  /** Whether any group has a dead letter of a message. */
+  hasDeadLetter(id: number): boolean;
+  makeReady(ref: MessageRef, delayed?: MessageRef): void;
+  discardDelayed(ref: MessageRef): void;
+  /** Removes a reference from `messages`, after the caller has added its message to the delayed ones. */
+  removeForDelay(ref: MessageRef): void;
+  /** Tells the features that a message that had ended is unfinished again. */
+  reopened(id: number): void;
+}
+
+/** What the sparse state uses of a `LaneGroup`, which describes these members. */
+export interface GroupWithOutcomes extends LeaseGroup {
+  readonly outcomes: Outcomes;
+  readonly endings: { recordTime(ref: MessageRef): void };
+  readonly last_purge: LastPurge | null;
+  readonly keeps_times: boolean;
+  readonly onSettled: ((id: number) => void) | null;
+  hasYetToSettle(position: number): boolean;
+  isRedriven(position: number): boolean;
+  discardWithoutOutcome(ref: MessageRef): void;
 }
 
 /**
@@ -70,28 +93,27 @@ export abstract class LeaseGroup {
   leases = new LeaseNumbers();
   ledger = new Ledger();
   /** Null until the group has an abort or keeps times. */
-  control: GroupControl | null = null;
+  sparse: SparseGroupState | null = null;
   /** Null until the group has the setting `kinds`, or replays its skipped or purged messages. */
   filter: KindFilter | null = null;
-  /** Null until a replay or a redrive has had `new_keys`. */
-  renewals: Renewals | null = null;
-  /** Null until a message has been redriven while the queue had `stable_keys`. */
-  redrive_counts: RedriveCounts | null = null;
   /** Null until a workflow has begun a step with an undo. */
   undo_marks: UndoMarks | null = null;
   /** Null until the group has had a dead letter that must not move to a `dead_letter_queue`. */
   staying_letters: StayingLetters | null = null;
+  /** Those of the group's partition. */
+  readonly features: Features<LeaseGroup>;
   protected readonly source: MessageSource;
 
   constructor(source: MessageSource, entry: GroupEntry, settings: QueueSettings) {
     this.source = source;
+    this.features = source.features;
     this.entry = entry;
     this.settings = settings;
   }
 
-  /** The workflows of the group's partition. Null until a command has needed them. */
-  get workflows(): Workflows | null {
-    return this.source.control?.workflows ?? null;
+  /** Null until the group has sparse state. */
+  get aborts(): GroupAborts | null {
+    return this.sparse?.aborts ?? null;
   }
 
   get backlog_count(): number {
@@ -154,9 +176,9 @@ export abstract class LeaseGroup {
   /**
    * Rewinds the backlog to a position, and returns the number of messages that this adds to it. Replayed messages
    * that are unsettled lose their leases, because each key must restart from its earliest replayed message.
-   * Unless `renewal` is 0, the messages get new keys.
+   * `renews` means that they get new idempotency keys.
    */
-  abstract rewind(position: number, only_skipped?: boolean, renewal?: number): number;
+  abstract rewind(position: number, only_skipped?: boolean, renews?: boolean): number;
 
   /** Discards the backlog and the unsettled messages, and returns their number. Dead letters stay. */
   abstract purge(): number;
@@ -191,7 +213,7 @@ export abstract class LeaseGroup {
 
   /** Whether the group has purged the message at a position of the table of delayed messages. */
   hasPurgedDelayed(position: number): boolean {
-    return this.source.control?.purged_delays.of(this.entry.group_id)?.has(position) === true;
+    return this.source.sparse?.purged_delays.of(this.entry.group_id)?.has(position) === true;
   }
 
   /** Whether a message passes the group's filter. */
@@ -204,23 +226,37 @@ export abstract class LeaseGroup {
     return this.accepts(ref) && !this.hasPurgedDelayed(ref.position);
   }
 
-  /** Whether a message has been aborted. Its handler may have caught the abort, and still run its clean-up. */
-  isAbortRequested(id: number): boolean {
-    if (this.control === null) return false;
-    return this.control.isAborted(id) || (this.workflows?.aborts.stateOf(this, id) ?? 0) !== AbortState.none;
+  /** Whether a message has an abort that ends it, at the latest with its lease. */
+  isAborted(id: number): boolean {
+    return this.sparse?.aborts.has(id) === true;
   }
 
-  /** Whether the owner of a message's lease must be told of an abort. A later owner finds a caught one in the journal. */
-  isAbortPending(id: number): boolean {
-    if (this.control === null) return false;
-    if (this.control.isAborted(id)) return true;
-    const abort = this.workflows?.aborts.of(this, id);
-    return abort?.state === AbortState.pending && (this.unsettled.get(id)?.lease ?? 0) <= abort.last_lease;
+  /** Like `isAborted`, but also true while its handler has caught the abort, and still runs its clean-up. */
+  isAbortRequested(id: number): boolean {
+    return this.sparse !== null && (this.isAborted(id) || this.caughtAbortOf(id) !== undefined);
+  }
+
+  /** See the hook of this name. */
+  caughtAbortOf(id: number): 'pending' | 'caught' | undefined {
+    for (const feature of this.features.hooks) {
+      const state = feature.caughtAbortOf?.(this, id);
+      if (state !== undefined) return state;
+    }
+    return undefined;
+  }
+
+  /** What a feature has stored for a message, if anything. */
+  progressOf(id: number): Progress | undefined {
+    for (const feature of this.features.hooks) {
+      const progress = feature.progressOf?.(this, id);
+      if (progress !== undefined) return progress;
+    }
+    return undefined;
   }
 
   /** The retry settings of a message: its own, or else the group's. */
   retriesOf(id: number): Retries {
-    return this.source.control?.retriesOf(id, this.settings) ?? this.settings;
+    return this.source.sparse?.retries.applyTo(id, this.settings) ?? this.settings;
   }
 
   /** Whether a failure of this attempt makes a message a dead letter. */
@@ -232,7 +268,7 @@ export abstract class LeaseGroup {
   /** Whether this many expiries and timeouts in a row make a message a dead letter, whatever attempts it has left. */
   isLastOverrun(id: number, overruns: number): boolean {
     const { max_expiries } = this.settings;
-    return max_expiries > 0 && overruns >= max_expiries && !this.source.control?.ownRetriesOf(id)?.max_attempts;
+    return max_expiries > 0 && overruns >= max_expiries && !this.source.sparse?.retries.get(id)?.max_attempts;
   }
 
   /** Whether the next expiry or timeout of an unsettled message is its last. */
@@ -247,6 +283,11 @@ export abstract class LeaseGroup {
     delivery.lease = 0;
   }
 
+  /** Ends the leases that the later messages of a key still have after they were withdrawn. */
+  revokeSuccessors(delivery: Delivery, ending?: number): void {
+    for (let next = delivery.next; next !== null && next.lease !== 0; next = next.next) this.endLease(next, ending);
+  }
+
   /** Puts a message whose lease has expired in flight again under that lease, if the feature level and its key allow. */
   revive(_delivery: Delivery, _now: CommandContext): void {}
 
@@ -255,7 +296,7 @@ export abstract class LeaseGroup {
 
   /** Makes a message ready whose backoff or postponement has ended. */
   endBackoff(delivery: Delivery): void {
-    this.unsettled.setState(delivery, DeliveryState.WAITING);
+    transition(this, delivery, 'end_backoff');
   }
 
   /** Records a failed attempt, if the feature level keeps them. */
@@ -295,7 +336,7 @@ export abstract class LeaseGroup {
   blocksKey({ id, key_hash }: MessageRef, is_refused: boolean): boolean {
     if (key_hash === 0 || !blocksKeys(this.settings)) return false;
     if (this.settings.strict_order === StrictOrder.ALWAYS) return true;
-    if (this.source.control?.implied_keys.has(id)) return false;
+    if (this.source.sparse?.implied_keys.has(id)) return false;
     // A workflow that has not run its undos is half done, and a redrive would continue it.
     return !is_refused || hasOpenUndos(this, id);
   }
@@ -312,14 +353,12 @@ export abstract class LeaseGroup {
     this.reasons.remove(ref.position);
     this.staying_letters?.removed(ref);
     if (redrive) this.enterAgain(ref, wall_ms);
-    else this.source.control?.deadLetterDropped(ref.id);
-    freeRenewal(this.source, this, ref.id);
-    freeRedriveCount(this.source, this, ref.id);
+    else this.source.sparse?.deadLetterDropped(ref.id);
+    for (const feature of this.features.hooks) feature.deadLetterRemoved?.(this, ref.id, redrive);
   }
 
   /** Adds a message that this group has had before to the end of its backlog, with its id and no attempts. */
   enterAgain(ref: MessageRef, wall_ms: number): void {
-    countRedrive(this, ref.id);
     this.ledger.entered.add(ref);
     this.redrive(movedRef(ref, this.source.newPosition(), wall_ms));
   }

@@ -4,7 +4,7 @@
  * A message's record stays in the log, and the partition has only a reference to it. Normally a send appends that
  * reference to the table `messages`, and each group adds it to its backlog (`makeReady`). From then on each group leases
  * and settles the message by itself (lease_group.ts). A message that no group needs any more is *history*. It stays in
- * the table, for replays and for its status, until a tick removes it (history.ts).
+ * the table, for replays and for its status, until a tick removes it (../features/history/).
  *
  * A message with a delay first waits in `delayed`, where no group has it. It moves to `messages` when it falls due
  * (`releaseDue`), and enters the groups that exist at that time.
@@ -13,9 +13,8 @@
  * Its *id* is normally its first position, and never changes. A message gets a new position when it falls due, and a
  * redrive adds a second reference with the same id. `copiesOf` returns all references to one message.
  *
- * This class owns the tables and the groups, and has the changes that concern all groups. feature.ts applies each command,
- * mostly through a file of its own such as append.ts, grant.ts, settle.ts or purge.ts. Those files write the public
- * fields directly. The state of an optional feature is null until a command needs it.
+ * This class owns the tables and the groups, and has the changes that concern all groups. The code of each command, such
+ * as send.ts, grant.ts, settle.ts or purge.ts, writes the public fields directly.
  */
 import { assert } from '../../errors.js';
 import {
@@ -29,45 +28,46 @@ import {
 } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import { settingsOf } from '../../protocol/queues/settings.js';
-import { WaitingSends } from '../features/forwarding/state/waiting_sends.js';
-import type { HistoryCut } from '../features/history/state/history.js';
-import { DurableSources } from '../features/outbox/state/durable_sources.js';
-import { lastOutcomeOf } from '../features/results/state/status.js';
-import { Schedules } from '../features/schedules/state/state.js';
-import type { LogUse } from '../host/partitions/log_use.js';
-import {
-  decodeOptionalParts,
-  encodeOptionalParts,
-  FIRST_PART_BIT,
-  optionalPartBits,
-} from '../host/partitions/partition_parts.js';
 import type { SectionReader, SectionWriter } from '../shared/sections.js';
 import type { CommandContext } from './command.js';
+import { Features } from './feature.js';
 import { LaneGroup } from './lanes/lane_group.js';
 import { SharedBacklog } from './lanes/shared_backlog.js';
-import type { LeaseGroup, MessageSource } from './lease_group.js';
+import type { GroupWithOutcomes, LeaseGroup, MessageSource } from './lease_group.js';
 import { Level2Group } from './level_2/level_2_group.js';
 import { type GroupPair, upgradeGroups } from './level_2/upgrade.js';
 import { equalShare, LimitShares, MAX_BYTES_ID } from './limit_shares.js';
 import { STATE_WEIGHTS } from './limits.js';
-import { JobControl } from './sparse_state.js';
+import { SparseState } from './sparse_state.js';
 import { hasFeature } from './stored_levels.js';
 import { DedupWindow } from './tables/dedup_window.js';
 import { DelayedMessages } from './tables/delayed_messages.js';
 import { followPurged } from './tables/last_purge.js';
 import { type MessageRef, type MessageRun, movedRef } from './tables/message_ref.js';
-import { MessageTable, type RecordCopy, type Relocatable, TableId } from './tables/message_table.js';
+import type { NamedTable } from './tables/message_table.js';
+import { MessageTable, type RecordCopy, TableId } from './tables/message_table.js';
 import { isUnfinished } from './unfinished.js';
 
 /** The cost in steps that each group adds to making a message ready. */
 const ENTER_COST = 1 / 8;
+/** In a snapshot, the bits of `sources` from this one on announce optional parts. */
+export const FIRST_PART_BIT = 2 ** 25;
 
-/** A collection of references, with the numbers by which a CARRY command names it. */
-export interface NamedTable {
-  readonly table: number;
-  /** 0 for the partition's own tables. */
-  readonly group_id: number;
-  readonly refs: Relocatable;
+/** The newest message that a limit has removed from a history before its time. */
+export interface HistoryCut {
+  /** A `HistoryLimit`. */
+  readonly limit: string;
+  readonly ended_ms: number;
+  /** The latest time at which any removed message had become ready. Below feature level 9, it is `ended_ms`. */
+  readonly ready_ms: number;
+}
+
+/** The records that some partitions refer to. */
+export interface LogUse {
+  /** The lowest instance that holds one, or Infinity if there is none. */
+  first_instance: number;
+  count: number;
+  bytes: number;
 }
 
 /** The replicated state of one partition of a named queue, or of one queue of a pub that has lease groups. */
@@ -96,10 +96,6 @@ export class Partition implements MessageSource {
   readonly groups = new Map<number, LeaseGroup>();
   /** The indexes of `messages` that all groups use. It is null only below feature level 3. See `has_lanes`. */
   shared: SharedBacklog | null = null;
-  /** The messages that are being returned to the queue whose dead letters they are (returns.ts). */
-  readonly returning = new MessageTable();
-  /** The messages that the partition has accepted for other partitions, and has not moved there yet. */
-  readonly waiting_sends = new WaitingSends(this);
   #last_position = 0;
   /** The `history_end` while the queue has no group: its last groups had settled all messages before this position. */
   #groupless_history_end = 0;
@@ -110,14 +106,12 @@ export class Partition implements MessageSource {
   readonly dedup = new DedupWindow();
   /** For each group or partition that forwards messages to this one, the highest sequence number that it has sent. */
   readonly sources = new Map<string, number>();
-  readonly durable_sources = new DurableSources();
 
-  // Optional features.
+  // Optional state.
 
-  /** The state of aborts, workflows and the other features that control single jobs. `useControl` creates it. */
-  control: JobControl | null = null;
-  /** Null until a schedule has used the partition. */
-  schedules: Schedules | null = null;
+  readonly features = new Features<LeaseGroup>();
+  /** The state that only few messages have. `useSparse` creates it. */
+  sparse: SparseState | null = null;
   /** The partition's shares of the queue's limits. It is null until a round of balancing has set one. See `shareOf`. */
   shares: LimitShares | null = null;
   /** The last time that a limit has cut the history short. It may be outdated, so read it with `currentCut`. */
@@ -142,7 +136,7 @@ export class Partition implements MessageSource {
   /** The number of messages that every group has skipped because of its `kinds`. A purged one is not skipped. */
   unmatched = 0;
 
-  // What the Paxos group's state (state.ts) notes around each change. No snapshot has these fields.
+  // What the Paxos group's state (../host/partitions/state.ts) notes around each change. No snapshot has these fields.
 
   /** The feature level and the time of the command that is changing the partition. */
   level = 0;
@@ -159,7 +153,7 @@ export class Partition implements MessageSource {
     this.index = index;
     this.queue = queue;
     this.settings = settingsOf(queue);
-    if (has_lanes) this.shared = new SharedBacklog(this.messages);
+    if (has_lanes) this.shared = new SharedBacklog(this);
     this.configure(queue);
   }
 
@@ -169,12 +163,12 @@ export class Partition implements MessageSource {
   }
 
   /**
-   * Whether commands may handle a run, which is a range of consecutive messages, in one step. Most of the `control`
+   * Whether commands may handle a run, which is a range of consecutive messages, in one step. Most of the sparse
    * state must see each message in its turn.
    */
   get allows_runs(): boolean {
-    const { shared, control, level } = this;
-    return shared !== null && (control === null || (hasFeature(level, 'dedup_once') && control.is_passive));
+    const { shared, sparse, level } = this;
+    return shared !== null && (sparse === null || (hasFeature(level, 'dedup_once') && sparse.is_passive));
   }
 
   // Sizes and limits.
@@ -185,8 +179,8 @@ export class Partition implements MessageSource {
     let bytes =
       partition + this.messages.state_bytes + this.delayed.table.state_bytes + (this.shared?.state_bytes ?? 0);
     for (const group of this.groups.values()) bytes += group.state_bytes;
-    bytes += this.returning.state_bytes + this.delayed_tenant_bytes + (this.control?.state_bytes ?? 0);
-    bytes += this.durable_sources.state_bytes + this.waiting_sends.state_bytes + (this.schedules?.state_bytes ?? 0);
+    for (const state of this.features.states) bytes += state.state_bytes;
+    bytes += this.delayed_tenant_bytes + (this.sparse?.state_bytes ?? 0);
     return bytes + this.dedup.count * dedup_id + this.sources.size * source;
   }
 
@@ -289,12 +283,12 @@ export class Partition implements MessageSource {
    * without groups, it says whether the message still waits for the first one.
    */
   isUnsettled(id: number): boolean {
-    const { delayed, groups, control } = this;
+    const { delayed, groups, sparse } = this;
     if (delayed.table.firstWithId(id) !== undefined) return true;
     const copies = this.copiesOf(id);
     if (groups.size === 0) {
       const isOver = (position: number): boolean =>
-        Boolean(control?.aborted.has(position) || control?.replaced.has(position));
+        Boolean(sparse?.aborted.has(position) || sparse?.replaced.has(position));
       return copies.some(({ position }) => position >= this.history_end && !isOver(position));
     }
     return [...groups.values()].some(
@@ -324,19 +318,18 @@ export class Partition implements MessageSource {
    * the `pending` rows of an outbox that were sent again.
    */
   mayHaveRun(id: number): boolean {
-    return this.control?.may_have_run.has(id) === true;
+    return this.sparse?.may_have_run.has(id) === true;
   }
 
-  /** Whether a group that has finished a message has purged it or let it expire. */
-  isPurgedOrExpired(group: LeaseGroup, id: number): boolean {
-    const outcome = lastOutcomeOf(this, group, id);
-    return outcome === 'purged' || outcome === 'expired';
+  /** Whether any group has a dead letter of a message. */
+  hasDeadLetter(id: number): boolean {
+    return this.lane_groups.some(({ dead }) => dead.count > 0 && dead.firstWithId(id) !== undefined);
   }
 
   /** The number of delayed messages that pass a group's filter, and that it has not purged. */
   delayedCount({ entry, filter }: LeaseGroup): number {
     if (filter !== null) return filter.delayed_count;
-    return this.delayed.table.count - (this.control?.purged_delays.of(entry.group_id)?.count ?? 0);
+    return this.delayed.table.count - (this.sparse?.purged_delays.of(entry.group_id)?.count ?? 0);
   }
 
   // The groups.
@@ -368,12 +361,11 @@ export class Partition implements MessageSource {
     return group;
   }
 
-  /** Returns `control`, and creates it if necessary. */
-  useControl(): JobControl {
+  /** Returns `sparse`, and creates it if necessary. */
+  useSparse(): SparseState {
     assert(this.shared !== null, 'the partition is at feature level 4');
-    this.control ??= new JobControl(this);
-    this.shared.control = this.control;
-    return this.control;
+    this.sparse ??= new SparseState(this);
+    return this.sparse;
   }
 
   /** Adopts a version of the queue's catalog entry: updates the settings, and creates and deletes groups. */
@@ -394,7 +386,7 @@ export class Partition implements MessageSource {
     // time in the history does not count from their sends.
     if (!had_groups && this.has_filters)
       this.shared?.groups[0]?.endings.recordTimesLater(this.messages.positionsFrom(this.#groupless_history_end));
-    this.control?.purged_delays.review();
+    this.sparse?.purged_delays.review();
   }
 
   /** Makes `groups` match a catalog entry, and returns the groups that the entry no longer has. */
@@ -412,7 +404,7 @@ export class Partition implements MessageSource {
     return [...earlier.values()];
   }
 
-  /** Frees what deleted groups have used. Ticks then release their messages, and sweep the rows of `control`. */
+  /** Frees what deleted groups have used. Ticks then release their messages, and sweep their rows. */
   #dropGroups(deleted: readonly LeaseGroup[]): void {
     if (deleted.length > 0 && this.settings.stable_keys) this.last_group_deletion = this.end_position;
     for (const { entry } of deleted) this.shares?.forget(entry.group_id);
@@ -421,7 +413,7 @@ export class Partition implements MessageSource {
       group.redrives.forgetLifted();
       group.dropAll();
     }
-    if (deleted.some(({ dead, workflows }) => dead.count > 0 || workflows !== null)) this.control?.startSweep();
+    if (deleted.some(({ dead }) => dead.count > 0 || this.sparse?.keeps_progress)) this.sparse?.startSweep();
   }
 
   #newGroup(entry: GroupEntry, settings: QueueSettings): LeaseGroup {
@@ -438,7 +430,7 @@ export class Partition implements MessageSource {
 
   /** Converts the partition from feature level 2 to level 3. */
   upgrade(): void {
-    const shared = new SharedBacklog(this.messages);
+    const shared = new SharedBacklog(this);
     this.shared = shared;
     const pairs: GroupPair[] = [];
     for (const [group_id, old] of this.groups) {
@@ -458,7 +450,7 @@ export class Partition implements MessageSource {
    * skips it, or if it has purged it during its delay. `delayed` is the reference that the message had during that delay.
    */
   makeReady(ref: MessageRef, delayed?: MessageRef): void {
-    const purgers = delayed && this.control?.purged_delays.take(delayed.position);
+    const purgers = delayed && this.sparse?.purged_delays.take(delayed.position);
     if (delayed && purgers) followPurged(purgers, delayed.position, ref.position);
     if (purgers?.length || this.has_filters) this.#makeReadyForSome(ref, purgers);
     else {
@@ -467,8 +459,8 @@ export class Partition implements MessageSource {
       for (const { ledger } of this.groups.values()) ledger.entered.add(ref);
     }
     // A group may have aborted the message while it was delayed.
-    if (this.control !== null) for (const { control } of this.groups.values()) control?.endIfAborted(ref.id);
-    if (delayed !== undefined && this.has_filters) this.control?.workflows?.reviewSkipped(ref);
+    if (this.sparse !== null) for (const { aborts } of this.groups.values()) aborts?.endIfAborted(ref.id);
+    if (delayed !== undefined) for (const feature of this.features.hooks) feature.due?.(ref);
   }
 
   /**
@@ -500,7 +492,7 @@ export class Partition implements MessageSource {
    * Makes a message ready for the groups that accept it, and marks it as skipped or purged in the others. The ledgers of
    * the `purgers` have already counted it, at the time of their purge.
    */
-  #makeReadyForSome(ref: MessageRef, purgers: readonly LaneGroup[] = []): void {
+  #makeReadyForSome(ref: MessageRef, purgers: readonly GroupWithOutcomes[] = []): void {
     const takers: LaneGroup[] = [];
     for (const group of this.shared?.groups ?? []) {
       if (purgers.includes(group)) continue;
@@ -516,7 +508,7 @@ export class Partition implements MessageSource {
     for (const group of purgers) {
       group.outcomes.bulk.purged.add(ref.position);
       // `gaps` has the messages that have ended while an earlier one of their key may still wait.
-      this.useControl().of(group).gaps.add(ref.position);
+      this.useSparse().of(group).gaps.add(ref.position);
     }
     if (takers.length + purgers.length === 0) this.unmatched += 1;
   }
@@ -540,7 +532,17 @@ export class Partition implements MessageSource {
     }
   }
 
+  /** Tells the features that a message that had ended is unfinished again. */
+  reopened(id: number): void {
+    for (const feature of this.features.hooks) feature.reopened?.(id);
+  }
+
   // Messages that leave for all groups.
+
+  /** Removes a reference from `messages`, after the caller has added its message to the delayed ones. */
+  removeForDelay(ref: MessageRef): void {
+    this.shared?.remove(ref, true);
+  }
 
   /** Removes a delayed message for all groups. `is_in_history` means that the caller has added it to `messages`. */
   discardDelayed(ref: MessageRef, is_in_history = false): void {
@@ -548,11 +550,11 @@ export class Partition implements MessageSource {
       if (!group.getsDelayed(ref)) continue;
       group.ledger.entered.add(ref);
       group.ledger.settle(ref, 'discarded');
-      group.control?.delayEnded(ref.id);
+      group.aborts?.delayEnded(ref.id);
     }
     this.delayed.remove(ref.position);
-    this.control?.purged_delays.take(ref.position);
-    if (!is_in_history) this.control?.forgetIfGone(ref.id);
+    this.sparse?.purged_delays.take(ref.position);
+    if (!is_in_history) this.sparse?.forgetIfGone(ref.id);
     this.#announceRemoval(ref.id);
   }
 
@@ -591,9 +593,7 @@ export class Partition implements MessageSource {
   *tables(): Generator<NamedTable> {
     yield { table: TableId.MESSAGES, group_id: 0, refs: this.messages };
     yield { table: TableId.DELAYED, group_id: 0, refs: this.delayed.table };
-    if (this.returning.count > 0) yield { table: TableId.RETURNING, group_id: 0, refs: this.returning };
-    if (this.waiting_sends.count > 0) yield { table: TableId.WAITING_SENDS, group_id: 0, refs: this.waiting_sends };
-    if (this.control?.workflows) yield* this.control.workflows.tables();
+    for (const state of this.features.states) yield* state.tables?.() ?? [];
     for (const [group_id, group] of this.groups)
       for (const [table, refs] of group.tables()) yield { table, group_id, refs };
   }
@@ -601,17 +601,15 @@ export class Partition implements MessageSource {
   /**
    * Writes `queue_id i32 | PartitionConfig | last position, copied_through, sent, expired, end of the history without
    * groups, copied_after: 6 x u64 | sources u32 | sources x (name, sequence u64)`, and then the messages, the delayed
-   * messages, the `dedup_id`s, from level 3 on the shared backlog, and each group. From level 3 on, the durable
-   * sources, the waiting sends, `returning` and the schedules follow. High bits of `sources` announce the optional parts
-   * after them (partition_parts.ts).
+   * messages, the `dedup_id`s, from level 3 on the shared backlog, and each group. `part_bits` are added to `sources`, and
+   * announce what the host writes after all this (../host/partitions/format.ts).
    */
-  encode(writer: SectionWriter): void {
+  encode(writer: SectionWriter, part_bits: number): void {
     writer.reserve(4);
     writer.i32(this.queue_id).sized(encode('PartitionConfig', { queue: this.queue, index: this.index }));
     writer.reserve(52);
     writer.u64(this.#last_position).u64(this.copied_through).u64(this.sent).u64(this.expired);
     writer.u64(this.#groupless_history_end).u64(this.copied_after);
-    const part_bits = optionalPartBits(this);
     writer.u32(this.sources.size + part_bits);
     for (const [name, sequence] of this.sources) {
       writer.sized(Buffer.from(name)).reserve(8);
@@ -619,15 +617,13 @@ export class Partition implements MessageSource {
     }
     for (const part of [this.messages, this.delayed.table, this.dedup, this.shared, ...this.groups.values()])
       part?.encode(writer);
-    if (this.has_lanes) {
-      for (const part of [this.durable_sources, this.waiting_sends, this.returning]) part.encode(writer);
-      Schedules.encode(this.schedules, writer);
-    }
-    encodeOptionalParts(this, part_bits, writer);
   }
 
-  /** Reads what `encode` has written. `new_number` replaces the `queue_id` of a partition that has moved. Throws LOG_CORRUPT. */
-  static decode(reader: SectionReader, has_lanes: boolean, new_number?: number): Partition {
+  /**
+   * Reads what `encode` has written, and returns the partition with its `part_bits`. `new_number` replaces the `queue_id`
+   * of a partition that has moved. Throws LOG_CORRUPT.
+   */
+  static decode(reader: SectionReader, has_lanes: boolean, new_number?: number): [Partition, part_bits: number] {
     const queue_id = reader.i32();
     const partition = new Partition(new_number ?? queue_id, decode('PartitionConfig', reader.sized()), has_lanes);
     partition.#last_position = reader.u64();
@@ -642,11 +638,6 @@ export class Partition implements MessageSource {
     }
     const { messages, delayed, dedup, shared, groups } = partition;
     for (const part of [messages, delayed, dedup, shared, ...groups.values()]) part?.decode(reader);
-    if (has_lanes) {
-      for (const part of [partition.durable_sources, partition.waiting_sends, partition.returning]) part.decode(reader);
-      partition.schedules = Schedules.decode(reader);
-    }
-    decodeOptionalParts(partition, sources_and_bits, reader);
-    return partition;
+    return [partition, sources_and_bits - (sources_and_bits % FIRST_PART_BIT)];
   }
 }

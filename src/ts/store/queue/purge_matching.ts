@@ -1,5 +1,4 @@
 import type { PurgeMatchingCommand } from '../../protocol/messages.js';
-import type { ChangeRecords } from '../host/changes/records.js';
 import { PositionSet } from './collections/position_set.js';
 import { tenantOf } from './lanes/lane.js';
 import type { LaneGroup } from './lanes/lane_group.js';
@@ -8,7 +7,6 @@ import { purgeOneDelayed, purgesDelayed } from './purge.js';
 import { EXAMINE_COST, type StepBudget } from './step_budget.js';
 import { hasFeature } from './stored_levels.js';
 import { DeliveryState } from './tables/delivery.js';
-import { notingPurge } from './tables/last_purge.js';
 import type { MessageRef } from './tables/message_ref.js';
 import { hasOpenUndos } from './tables/undo_marks.js';
 
@@ -25,25 +23,6 @@ export interface Purged {
 
 /** Selects the messages of a purge. */
 export type PurgeSelection = Omit<PurgeMatchingCommand, 'change' | 'purge_id'>;
-
-/** Applies one step of a purge, unless it has a record. A step without progress gets none, because it is sent again. */
-export function purgeOnce(
-  changes: ChangeRecords,
-  partition: Partition,
-  group: LaneGroup,
-  command: PurgeMatchingCommand,
-  steps: StepBudget,
-): Purged {
-  const { change, from } = command;
-  const earlier = change && changes.find(change.key);
-  if (earlier !== undefined) return { count: earlier.count, left_out: earlier.left_out, next: earlier.before };
-  const purged = notingPurge(partition, group.entry.group_id, command.purge_id, () =>
-    purgeMatching(partition, group, command, steps),
-  );
-  const { count, left_out, next } = purged;
-  if (change !== undefined && next !== from) changes.add({ ...change, count, left_out, before: next });
-  return purged;
-}
 
 /**
  * Discards the selected messages whose positions lie from `from` to below `before`, oldest first, as far as
@@ -122,5 +101,5 @@ export function discardReady(partition: Partition, group: LaneGroup, ref: Messag
   group.discard(ref, 'discarded');
   if (!leaves_gap) return;
   if (partition.groups.size === 1 && !hasFeature(partition.level, 'purge_of_delayed')) partition.shared?.remove(ref);
-  else partition.useControl().of(group).gaps.add(ref.position);
+  else partition.useSparse().of(group).gaps.add(ref.position);
 }

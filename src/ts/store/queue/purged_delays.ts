@@ -1,7 +1,6 @@
 import type { SectionReader, SectionWriter } from '../shared/sections.js';
 import { PositionSet } from './collections/position_set.js';
-import type { LaneGroup } from './lanes/lane_group.js';
-import type { Partition } from './partition.js';
+import type { GroupWithOutcomes, MessageSource } from './lease_group.js';
 import type { StepBudget } from './step_budget.js';
 import { hasFeature } from './stored_levels.js';
 import { followPurged } from './tables/last_purge.js';
@@ -23,9 +22,9 @@ export class PurgedDelays {
   readonly #by_group = new Map<number, PositionSet>();
   /** The positions that every group has purged. Ticks remove their messages from that table. */
   readonly #unneeded = new PositionSet();
-  readonly #partition: Partition;
+  readonly #partition: MessageSource;
 
-  constructor(partition: Partition) {
+  constructor(partition: MessageSource) {
     this.#partition = partition;
   }
 
@@ -47,19 +46,19 @@ export class PurgedDelays {
   }
 
   /** Marks one message as purged in a group, and removes it if no other group needs it. */
-  add(group: LaneGroup, ref: MessageRef): void {
+  add(group: GroupWithOutcomes, ref: MessageRef): void {
     this.mark(ref.position, [group]);
     this.#removeIfUnneeded(ref.position);
   }
 
   /** Marks delayed messages as purged in a group, by default all of them. The set must not be empty. */
-  addAll({ entry }: LaneGroup, positions = this.#partition.delayed.table.positionsFrom(0)): void {
+  addAll({ entry }: GroupWithOutcomes, positions = this.#partition.delayed.table.positionsFrom(0)): void {
     this.#by_group.set(entry.group_id, this.of(entry.group_id)?.addAll(positions) ?? positions);
     this.review();
   }
 
   /** Marks a position as purged in some groups. */
-  mark(position: number, groups: readonly LaneGroup[]): void {
+  mark(position: number, groups: readonly GroupWithOutcomes[]): void {
     for (const { entry, filter } of groups) {
       const ref = filter && this.#partition.delayed.table.get(position);
       if (ref) filter.countDelayed(ref, -1);
@@ -67,22 +66,23 @@ export class PurgedDelays {
       set.add(position);
       this.#by_group.set(entry.group_id, set);
     }
-    if (groups.length > 0 && groups.length === this.#partition.groups.size) this.#unneeded.add(position);
+    if (groups.length > 0 && groups.length === this.#partition.lane_groups.length) this.#unneeded.add(position);
   }
 
   /** Forgets a position that leaves the table of delayed messages, and returns the groups that had purged it. */
-  take(position: number): LaneGroup[] {
-    const groups: LaneGroup[] = [];
+  take(position: number): GroupWithOutcomes[] {
+    const groups: GroupWithOutcomes[] = [];
     this.#unneeded.delete(position);
     for (const [group_id, set] of this.#by_group) {
-      if (set.delete(position)) groups.push(this.#partition.laneGroup(group_id));
+      if (set.delete(position))
+        groups.push(...this.#partition.lane_groups.filter(({ entry }) => entry.group_id === group_id));
       if (set.count === 0) this.#by_group.delete(group_id);
     }
     return groups;
   }
 
   /** Takes back a group's purge of one message. Returns false unless the group has purged it before it was due. */
-  restore(group: LaneGroup, id: number): boolean {
+  restore(group: GroupWithOutcomes, id: number): boolean {
     const partition = this.#partition;
     const [moved] = partition.copiesOf(id);
     if (moved !== undefined) return this.returnToDelay(group, moved);
@@ -95,28 +95,28 @@ export class PurgedDelays {
       ref.position,
       purgers.filter((each) => each !== group),
     );
-    partition.control?.earlier.open(id);
+    partition.reopened(id);
     return true;
   }
 
   /** Takes back a group's purges of the messages that are still delayed, except for those at `staying`. */
-  restoreAll(group: LaneGroup, staying: PositionSet): void {
+  restoreAll(group: GroupWithOutcomes, staying: PositionSet): void {
     const { group_id } = group.entry;
     const restored = this.of(group_id)?.without(staying);
     if (restored === undefined) return;
     if (this.of(group_id)?.deleteAll(restored).count === 0) this.#by_group.delete(group_id);
     this.#unneeded.deleteAll(this.#unneeded.without(staying));
     group.filter?.recountDelayed();
-    group.control?.recountDelayed();
+    group.aborts?.recountDelayed();
   }
 
   /** Reverses the move of a message to the history, for one group. Returns false if it has not moved there before it was due. */
-  returnToDelay(group: LaneGroup, moved: MessageRef): boolean {
+  returnToDelay(group: GroupWithOutcomes, moved: MessageRef): boolean {
     const partition = this.#partition;
     const row = this.due_times.get(moved.position);
     if (row === undefined) return false;
     // Another group's replay may be about to return the message too.
-    const others = (partition.shared?.groups ?? []).filter(
+    const others = partition.lane_groups.filter(
       (each) =>
         each !== group && each.outcomes.bulk.purged.has(moved.position) && !each.filter?.unexamined.has(moved.position),
     );
@@ -124,10 +124,9 @@ export class PurgedDelays {
     partition.delayed.add(ref);
     this.mark(ref.position, others);
     followPurged(others, moved.position, ref.position);
-    partition.shared?.remove(moved, true);
-    partition.control?.earlier.open(ref.id);
-    for (const { control } of partition.groups.values()) if (control?.isAborted(ref.id)) control.recountDelayed();
-    partition.control?.workflows?.countHistory(ref.id);
+    partition.removeForDelay(moved);
+    for (const { aborts } of partition.lane_groups) if (aborts?.has(ref.id)) aborts.recountDelayed();
+    partition.reopened(ref.id);
     return true;
   }
 
@@ -139,7 +138,7 @@ export class PurgedDelays {
 
   /** Forgets the deleted groups, and finds the messages that all others have purged. A new group does not revive those. */
   review(): void {
-    const { groups } = this.#partition;
+    const groups = new Set(this.#partition.lane_groups.map(({ entry }) => entry.group_id));
     for (const group_id of this.#by_group.keys()) if (!groups.has(group_id)) this.#by_group.delete(group_id);
     for (const group_id of this.is_behind ? groups.keys() : [])
       this.#by_group.set(group_id, (this.of(group_id) ?? new PositionSet()).addAll(this.#unneeded));
@@ -180,9 +179,9 @@ export class PurgedDelays {
   }
 
   #removeIfUnneeded(position: number): void {
-    const { groups, delayed, settings } = this.#partition;
+    const { lane_groups, delayed, settings } = this.#partition;
     const ref = delayed.table.get(position);
-    if (ref === undefined || ![...groups.keys()].every((group_id) => this.of(group_id)?.has(position))) return;
+    if (ref === undefined || !lane_groups.every(({ entry }) => this.of(entry.group_id)?.has(position))) return;
     if (settings.history_ms === 0) this.#partition.discardDelayed(ref);
     else this.#moveToHistory(ref);
   }
@@ -190,14 +189,14 @@ export class PurgedDelays {
   /** Keeps the status of a message. New groups and ordinary replays skip it, because they would deliver it before its time. */
   #moveToHistory(not_due: MessageRef): void {
     const partition = this.#partition;
-    const control = partition.useControl();
+    const sparse = partition.useSparse();
     const ref = movedRef(not_due, partition.newPosition(), partition.wall_ms);
     partition.delayed.remove(not_due.position);
     partition.makeReady(ref, not_due);
-    control.aborted.add(ref.position);
-    for (const group of partition.shared?.groups ?? []) control.of(group).aborted.add(ref.position);
+    sparse.aborted.add(ref.position);
+    for (const group of partition.lane_groups) sparse.of(group).aborted.add(ref.position);
     if (hasFeature(partition.level, 'replay_of_purged'))
       this.due_times.put({ key: ref.position, due_ms: not_due.time_ms });
-    control.ended(ref.id);
+    for (const feature of partition.features.hooks) feature.endRecorded?.(ref.id);
   }
 }

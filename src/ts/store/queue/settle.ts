@@ -1,167 +1,218 @@
 /**
- * The ends of leases: ack, nack, release, extension and expiry. The in-flight messages of a key are always the first of
- * its list and come from one receive. When one of them fails, the later ones are withdrawn, which keeps the key in
- * order. The later messages of a key are called the successors of an earlier one.
+ * The ends of leases: ack, nack, release, extension and expiry. life_cycle.ts shows where each of them leads.
+ *
+ * The in-flight messages of a key are always the first of its list, and come from one receive. When one of them fails,
+ * the later ones, its *successors*, are withdrawn, which keeps the key in order.
+ *
+ * Any request may arrive twice, or late. So each lease has a number, the group remembers how recent leases have ended,
+ * and a repetition gets the same answer as the first request, without a second effect.
  */
 import { HOLD_MS_MAX } from '../../common/queue_api/api_limits.js';
 import type { Settlement } from '../../protocol/messages.js';
 import { ResultNote, SettleAction } from '../../protocol/queues/methods.js';
 import type { CommandContext } from './command.js';
+import { hasLanes } from './command.js';
 import { mix } from './digests.js';
 import type { LeaseGroup } from './lease_group.js';
-import type { Retries } from './sparse_state.js';
+import { type Transition, transition } from './life_cycle.js';
 import { hasFeature } from './stored_levels.js';
 import { type Delivery, DeliveryState } from './tables/delivery.js';
-import { ABORTED, EXPIRED, LOST, NACK_OF_ABORTED } from './tables/lease_numbers.js';
+import { ABORTED, EXPIRED, NACK_OF_ABORTED } from './tables/lease_numbers.js';
+import type { RecordLocation } from './tables/message_ref.js';
 import { type Details, NO_DETAILS, NOT_KEPT } from './tables/outcomes.js';
+import type { Retries } from './tables/own_retries.js';
 
 /** The longest wait before a retry is this multiple of the shortest. */
 const JITTER_FACTOR = 1.5;
 
-/**
- * Applies an action to some leases. Returns for each whether the action took effect, now or in an earlier command.
- * `admitAck` is called just before an ack takes effect, and can refuse it. The late ack of an aborted message has no
- * delivery.
- */
+/** Is called just before an ack takes effect, and can refuse it. The late ack of an aborted message has no delivery. */
+type AdmitAck = (index: number, delivery: Delivery | undefined) => boolean;
+
+/** A `settle` command that is being applied. It takes one action for all of its leases. */
+interface Request {
+  readonly group: LeaseGroup;
+  readonly settlement: Settlement;
+  readonly now: CommandContext;
+  /** The error of a nack. */
+  readonly reason: RecordLocation | null;
+  /** The master's random number, from which every replica derives the same jitter. */
+  readonly seed: number;
+  readonly admitAck: AdmitAck | undefined;
+}
+
+/** Applies an action to some leases. Returns for each whether the action took effect, now or in an earlier command. */
 export function settleLeases(
   group: LeaseGroup,
   settlement: Settlement,
   seed: number,
   now: CommandContext,
-  admitAck?: (index: number, delivery: Delivery | undefined) => boolean,
+  admitAck?: AdmitAck,
 ): boolean[] {
-  const { action, ids, leases, duration_ms, dead, deadlines, unless_repeated, hold } = settlement;
+  const { action, ids, leases } = settlement;
   const reason = settlement.reason.length === 0 ? null : now.locate(settlement.reason);
-  const is_unstarted = action === SettleAction.RELEASE && settlement.unstarted;
+  const request = { group, settlement, now, reason, seed, admitAck };
+  // Plain acks of consecutive messages are the usual case, and cost less as a run.
   const may_have_runs = action === SettleAction.ACK && admitAck === undefined && settlement.notes.length === 0;
   let run_end = 0;
   return ids.map((id, index) => {
     if (may_have_runs && index >= run_end)
-      run_end = index + group.acknowledgeRun(ids, leases, index, resultOf(settlement, index, now));
-    if (index < run_end) return true;
-    const lease = leases[index] ?? 0;
-    const delivery = group.unsettled.get(id);
-    if (action === SettleAction.ACK && awaitsLateAck(group, lease)) {
-      if (admitAck?.(index, undefined) === false) return false;
-      group.control?.acknowledgeLate(id, lease, resultOf(settlement, index, now));
-      return true;
-    }
-    if (is_unstarted && delivery !== undefined && refundExpiry(group, delivery, lease)) return true;
-    if (delivery?.lease !== lease || lease === 0) return group.leases.endingOf(lease) === action;
-    if (action === SettleAction.ACK) {
-      if (group.workflows?.undos.mustUndo(group.workflows.journals.get(group, id))) {
-        if (delivery.state === DeliveryState.IN_FLIGHT && group.workflows.undos.takeRunAfterAck(group, id))
-          interrupt(group, delivery, LOST, () => group.unsettled.wake(delivery, now.wall_ms));
-        return false;
-      }
-      if (!isAcknowledgeable(delivery) || admitAck?.(index, delivery) === false) return false;
-      // A late ack shows that a withdrawn attempt has run after all. Only level 3 keeps the number.
-      const was_withdrawn = delivery.state === DeliveryState.WAITING && delivery.expiries === 0;
-      if (was_withdrawn && now.budget !== null) delivery.attempts += 1;
-      group.settle(delivery, 'acknowledged', resultOf(settlement, index, now));
-      return true;
-    }
-    if (action === SettleAction.EXTEND && settlement.revives) group.revive(delivery, now);
-    if (delivery.state !== DeliveryState.IN_FLIGHT) return false;
-    if (action === SettleAction.EXTEND) {
-      const lease_ms = duration_ms < 0 ? group.settings.lease_ms : duration_ms;
-      const due_ms = now.clock_ms + lease_ms;
-      // A request that does not name the current deadline may be a late duplicate, which must not shorten the lease.
-      if (due_ms > delivery.due_ms || deadlines[index] === delivery.due_ms) {
-        group.unsettled.setState(delivery, DeliveryState.IN_FLIGHT, due_ms);
-      }
-      return true;
-    }
-    if (unless_repeated && delivery.batch?.is_repeated === true) return false;
-    const aborted = group.control?.abortedFrom(delivery);
-    const is_nack_of_aborted = action === SettleAction.NACK && aborted?.[0] === id;
-    group.endLease(
-      delivery,
-      is_nack_of_aborted && hasFeature(now.level, 'nacks_of_aborted') ? NACK_OF_ABORTED : action,
-    );
-    // A hung handler has refused nothing, and no undo may run beside it.
-    const is_hung = action === SettleAction.NACK && dead && settlement.timed_out;
-    // Its batch may have the successors too. Unless the key stays blocked, their worker must say how their leases end.
-    const keeps_successors = is_hung && (is_nack_of_aborted || !group.blocksKey(delivery.ref, settlement.refused));
-    if (!keeps_successors) withdrawSuccessors(group, delivery);
-    if (action === SettleAction.RELEASE) {
-      // The worker usually releases the later messages too, and that should succeed.
-      revokeSuccessors(group, delivery, action);
-      if (settlement.keeps_first_attempt && delivery.attempts === 1)
-        group.unsettled.setState(delivery, DeliveryState.WAITING);
-      else withdraw(group, delivery);
-      if (duration_ms > 0 && now.budget !== null && !group.workflows?.undos.takeExtraRun(group, id)) {
-        group.unsettled.setState(delivery, DeliveryState.BACKOFF, now.clock_ms + duration_ms);
-        delivery.is_postponed = true;
-        if (hold !== '') group.startHold(hold, delivery, now.clock_ms + Math.min(duration_ms, HOLD_MS_MAX));
-      }
-      endAborted(group, aborted);
-      return true;
-    }
-    if (!keeps_successors) revokeSuccessors(group, delivery);
-    endAborted(group, aborted);
-    if (aborted?.[0] === id) return true;
-    delivery.overruns = settlement.timed_out ? delivery.overruns + 1 : 0;
-    group.failed(delivery, now.wall_ms, { location: reason, note: settlement.notes[index] ?? ResultNote.NONE });
-    if (!is_hung && group.workflows?.undos.takeExtraRun(group, id)) {
-      // The worker would otherwise take a last attempt for a dead letter.
-      group.leases.end(lease, NACK_OF_ABORTED);
-      deliverForUndos(group, delivery);
-    } else if (dead || isExhausted(group, delivery)) {
-      if (dead && !is_hung) group.workflows?.child_lifecycle.rejected(group, id, lease);
-      group.deadLetter(delivery, now.wall_ms, reason, settlement.refused);
-    } else {
-      const wait_ms = duration_ms < 0 ? backoffMs(group.retriesOf(id), delivery.attempts, mix(seed ^ id)) : duration_ms;
-      if (wait_ms === 0) group.unsettled.setState(delivery, DeliveryState.WAITING);
-      else group.unsettled.setState(delivery, DeliveryState.BACKOFF, now.clock_ms + wait_ms);
-    }
-    return true;
+      run_end = index + group.acknowledgeRun(ids, leases, index, resultOf(request, index));
+    return index < run_end || settleLease(request, index, id, leases[index] ?? 0);
   });
 }
 
-/** Ends a workflow's lease as a release does. `setState` suspends the message or makes it ready. */
+function settleLease(request: Request, index: number, id: number, lease: number): boolean {
+  const { group, settlement } = request;
+  const { action } = settlement;
+  const delivery = group.unsettled.get(id);
+  if (action === SettleAction.ACK && awaitsLateAck(group, lease)) return acknowledgeAborted(request, index, id, lease);
+  const is_unstarted = action === SettleAction.RELEASE && settlement.unstarted;
+  if (is_unstarted && delivery !== undefined && refundExpiry(group, delivery, lease)) return true;
+  // The lease is over. The request succeeds if it repeats the one that has ended the lease.
+  if (delivery?.lease !== lease || lease === 0) return group.leases.endingOf(lease) === action;
+  if (action === SettleAction.ACK) return acknowledge(request, index, delivery);
+  if (action === SettleAction.EXTEND) return extend(request, index, delivery);
+  if (delivery.state !== DeliveryState.IN_FLIGHT) return false;
+  // Several replies hold this lease, and the worker may be running the message from another one.
+  if (settlement.unless_repeated && delivery.batch?.is_repeated === true) return false;
+  if (action === SettleAction.RELEASE) release(request, delivery);
+  else nack(request, index, delivery);
+  return true;
+}
+
+/** Ends a message. Its lease may have expired, as long as no other worker has taken the message since. */
+function acknowledge(request: Request, index: number, delivery: Delivery): boolean {
+  const { group, now, admitAck } = request;
+  for (const feature of group.features.hooks)
+    if (feature.mayAcknowledge?.(group, delivery, now) === false) return false;
+  if (!isAcknowledgeable(delivery) || admitAck?.(index, delivery) === false) return false;
+  // A late ack shows that a withdrawn attempt has run after all.
+  const was_withdrawn = delivery.state === DeliveryState.WAITING && delivery.expiries === 0;
+  if (was_withdrawn && hasLanes(now)) delivery.attempts += 1;
+  group.settle(delivery, 'acknowledged', resultOf(request, index));
+  return true;
+}
+
+/** Turns an aborted message into an acknowledged one, because its handler has done the work all the same. */
+function acknowledgeAborted(request: Request, index: number, id: number, lease: number): boolean {
+  if (request.admitAck?.(index, undefined) === false) return false;
+  request.group.aborts?.acknowledgeLate(id, lease, resultOf(request, index));
+  return true;
+}
+
+/** Moves the deadline of a lease. */
+function extend({ group, settlement, now }: Request, index: number, delivery: Delivery): boolean {
+  const { duration_ms, deadlines, revives } = settlement;
+  if (revives) group.revive(delivery, now);
+  if (delivery.state !== DeliveryState.IN_FLIGHT) return false;
+  const due_ms = now.clock_ms + (duration_ms < 0 ? group.settings.lease_ms : duration_ms);
+  // A request that does not name the current deadline may be a late duplicate, which must not shorten the lease.
+  if (due_ms > delivery.due_ms || deadlines[index] === delivery.due_ms) transition(group, delivery, 'extend', due_ms);
+  return true;
+}
+
+/** Gives a message back without counting the attempt. With a duration, the message is postponed. */
+function release({ group, settlement, now }: Request, delivery: Delivery): void {
+  const { duration_ms, hold, keeps_first_attempt } = settlement;
+  const aborted = group.aborts?.inFlightFrom(delivery);
+  group.endLease(delivery, SettleAction.RELEASE);
+  withdrawSuccessors(group, delivery);
+  // The worker usually releases the later messages too, and that should succeed.
+  group.revokeSuccessors(delivery, SettleAction.RELEASE);
+  if (keeps_first_attempt && delivery.attempts === 1) transition(group, delivery, 'take_back');
+  else withdraw(group, delivery);
+  if (duration_ms > 0 && hasLanes(now) && !takeExtraRun(group, delivery.id)) {
+    transition(group, delivery, 'postpone', now.clock_ms + duration_ms);
+    delivery.is_postponed = true;
+    if (hold !== '') group.startHold(hold, delivery, now.clock_ms + Math.min(duration_ms, HOLD_MS_MAX));
+  }
+  endAborted(group, aborted);
+}
+
+/** Records a failed attempt. The message is retried after a backoff, or becomes a dead letter. */
+function nack({ group, settlement, now, reason, seed }: Request, index: number, delivery: Delivery): void {
+  const { duration_ms, dead, timed_out, refused } = settlement;
+  const { id, lease } = delivery;
+  const aborted = group.aborts?.inFlightFrom(delivery);
+  const is_aborted = aborted?.[0] === id;
+  group.endLease(
+    delivery,
+    is_aborted && hasFeature(now.level, 'nacks_of_aborted') ? NACK_OF_ABORTED : SettleAction.NACK,
+  );
+  // A hung handler still runs. It has rejected nothing, and no other run may start beside it.
+  const is_hung = dead && timed_out;
+  // Its batch may have the successors too. Unless the key stays blocked, their worker must say how their leases end.
+  const keeps_successors = is_hung && (is_aborted || !group.blocksKey(delivery.ref, refused));
+  if (!keeps_successors) {
+    withdrawSuccessors(group, delivery);
+    group.revokeSuccessors(delivery);
+  }
+  endAborted(group, aborted);
+  if (is_aborted) return;
+
+  delivery.overruns = timed_out ? delivery.overruns + 1 : 0;
+  group.failed(delivery, now.wall_ms, { location: reason, note: settlement.notes[index] ?? ResultNote.NONE });
+  if (!is_hung && takeExtraRun(group, id)) {
+    // The worker would otherwise take a last attempt for a dead letter.
+    group.leases.end(lease, NACK_OF_ABORTED);
+    startExtraRun(group, delivery);
+  } else if (dead || isExhausted(group, delivery)) {
+    if (dead && !is_hung) for (const feature of group.features.hooks) feature.rejected?.(group, id, lease);
+    group.deadLetter(delivery, now.wall_ms, reason, refused);
+  } else {
+    const wait_ms = duration_ms < 0 ? backoffMs(group.retriesOf(id), delivery.attempts, mix(seed ^ id)) : duration_ms;
+    if (wait_ms === 0) transition(group, delivery, 'take_back');
+    else transition(group, delivery, 'back_off', now.clock_ms + wait_ms);
+  }
+}
+
+/** Takes back a message whose lease has run out. It is ready again at once, and keeps its lease number for a late ack. */
+function expire(group: LeaseGroup, delivery: Delivery, now: CommandContext): void {
+  const { id } = delivery;
+  const aborted = group.aborts?.inFlightFrom(delivery);
+  withdrawSuccessors(group, delivery);
+  endAborted(group, aborted);
+  if (aborted?.[0] === id) return;
+  // The worker has extended the lease of an earlier message of the key, so this one still waits for its turn.
+  if (hasFeature(now.level, 'free_wait_for_key') && delivery.previous !== null) {
+    withdraw(group, delivery);
+    return;
+  }
+  delivery.expiries += 1;
+  group.failed(delivery, now.wall_ms, NO_DETAILS);
+  if (!isExhausted(group, delivery)) {
+    transition(group, delivery, 'take_back');
+    if (hasFeature(now.level, 'refunded_expiries')) delivery.is_expiry_counted = true;
+  } else if (takeExtraRun(group, id)) startExtraRun(group, delivery);
+  else group.deadLetter(delivery, now.wall_ms, null);
+}
+
+/** Ends a lease for a feature, as a release does. `setState` suspends the message or makes it ready. */
 export function interrupt(group: LeaseGroup, delivery: Delivery, ending: number, setState: () => void): void {
-  const aborted = group.control?.abortedFrom(delivery);
+  const aborted = group.aborts?.inFlightFrom(delivery);
   group.endLease(delivery, ending);
   withdrawSuccessors(group, delivery);
-  revokeSuccessors(group, delivery, SettleAction.RELEASE);
+  group.revokeSuccessors(delivery, SettleAction.RELEASE);
   delivery.attempts -= 1;
   delivery.overruns = 0;
   setState();
   endAborted(group, aborted);
 }
 
-/** Ends the leases, backoffs and waits that are due. A message whose lease has expired is ready again at once. */
+/** Ends the leases, backoffs and suspensions that are due, as far as the command's steps go. */
 export function endDueTimers(group: LeaseGroup, now: CommandContext): void {
   const { unsettled } = group;
   if (unsettled.count === 0) return;
   for (const steps = now.steps(); group.next_due_ms <= now.clock_ms && steps.take(); ) {
     const leased = unsettled.in_flight.first;
-    if (leased === undefined || leased.due_ms > now.clock_ms) {
-      const retried = unsettled.backoff.first;
-      // A wait that began below feature level 5 is in this heap, and must outlast a restore hold like any other.
-      if (retried?.is_suspended && now.restore_hold) unsettled.suspendUntil(retried, now.wall_ms);
-      else if (retried !== undefined) group.endBackoff(retried);
+    if (leased !== undefined && leased.due_ms <= now.clock_ms) {
+      expire(group, leased, now);
       continue;
     }
-    const { id } = leased;
-    const aborted = group.control?.abortedFrom(leased);
-    withdrawSuccessors(group, leased);
-    endAborted(group, aborted);
-    if (aborted?.[0] === id) continue;
-    // The worker has extended the lease of an earlier message of the key, so this one still waits for its turn.
-    if (hasFeature(now.level, 'free_wait_for_key') && leased.previous !== null) {
-      withdraw(group, leased);
-      continue;
-    }
-    leased.expiries += 1;
-    group.failed(leased, now.wall_ms, NO_DETAILS);
-    if (isExhausted(group, leased) && group.workflows?.undos.takeExtraRun(group, id)) deliverForUndos(group, leased);
-    else if (isExhausted(group, leased)) group.deadLetter(leased, now.wall_ms, null);
-    else {
-      unsettled.setState(leased, DeliveryState.WAITING);
-      if (hasFeature(now.level, 'refunded_expiries')) leased.is_expiry_counted = true;
-    }
+    const retried = unsettled.backoff.first;
+    // A suspension from below feature level 5 is in this heap, and must outlast a restore hold like any other.
+    if (retried?.is_suspended && now.restore_hold) unsettled.suspendUntil(retried, now.wall_ms);
+    else if (retried !== undefined) group.endBackoff(retried);
   }
   while (!now.restore_hold && group.next_wake_ms <= now.wall_ms && now.steps().take()) {
     const waiting = unsettled.suspended.first;
@@ -170,13 +221,8 @@ export function endDueTimers(group: LeaseGroup, now: CommandContext): void {
 }
 
 /** Whether an ack of a lease applies although its message has left the group, because it was aborted. */
-export function awaitsLateAck({ control, leases }: LeaseGroup, lease: number): boolean {
-  return control !== null && leases.endingOf(lease) === ABORTED;
-}
-
-/** Ends the leases that the later messages of a key still have after they were withdrawn. */
-export function revokeSuccessors(group: LeaseGroup, delivery: Delivery, ending?: number): void {
-  for (let next = delivery.next; next !== null && next.lease !== 0; next = next.next) group.endLease(next, ending);
+export function awaitsLateAck({ aborts, leases }: LeaseGroup, lease: number): boolean {
+  return aborts !== null && leases.endingOf(lease) === ABORTED;
 }
 
 /**
@@ -190,7 +236,8 @@ export function backoffMs({ backoff_min_ms, backoff_max_ms }: Retries, attempts:
   return Math.round(shortest_ms + ((longest_ms - shortest_ms) * (random >>> 0)) / 2 ** 32);
 }
 
-function resultOf({ notes, results, not_kept }: Settlement, index: number, now: CommandContext): Details {
+function resultOf({ settlement, now }: Request, index: number): Details {
+  const { notes, results, not_kept } = settlement;
   if (notes.length === 0) return not_kept ? NOT_KEPT : NO_DETAILS;
   const [note = ResultNote.NONE, result] = [notes[index], results[index]];
   if (note === ResultNote.NONE) return NO_DETAILS;
@@ -208,9 +255,9 @@ function refundExpiry(group: LeaseGroup, delivery: Delivery, lease: number): boo
     if (!delivery.is_expiry_counted || delivery.attempts === 0) return false;
     delivery.is_expiry_counted = false;
     group.endLease(delivery, SettleAction.RELEASE);
-    revokeSuccessors(group, delivery, SettleAction.RELEASE);
+    group.revokeSuccessors(delivery, SettleAction.RELEASE);
     delivery.expiries = Math.max(0, delivery.expiries - 1);
-    withdraw(group, delivery);
+    withdraw(group, delivery, 'refund');
     return true;
   }
   // A redrive or a workflow's step may have reset the attempts since, and that of the current lease must stay.
@@ -224,11 +271,15 @@ function refundExpiry(group: LeaseGroup, delivery: Delivery, lease: number): boo
   return true;
 }
 
-/** Makes an aborted workflow ready with all of its attempts. As a dead letter, it would never begin its undos. */
-function deliverForUndos({ unsettled }: LeaseGroup, delivery: Delivery): void {
+function takeExtraRun(group: LeaseGroup, id: number): boolean {
+  return group.features.hooks.some((feature) => feature.takeExtraRun?.(group, id));
+}
+
+/** Makes a message ready with all of its attempts. A workflow needs that run for its undos, which a dead letter never begins. */
+function startExtraRun(group: LeaseGroup, delivery: Delivery): void {
   delivery.attempts = 0;
   delivery.overruns = 0;
-  unsettled.setState(delivery, DeliveryState.WAITING);
+  transition(group, delivery, 'take_back');
 }
 
 function isExhausted(group: LeaseGroup, { id, attempts, overruns }: Delivery): boolean {
@@ -236,8 +287,8 @@ function isExhausted(group: LeaseGroup, { id, attempts, overruns }: Delivery): b
 }
 
 /** An aborted message that is no longer in flight gets neither a retry nor a dead letter. */
-function endAborted({ control }: LeaseGroup, ids: readonly number[] | undefined): void {
-  if (ids !== undefined) for (const id of ids) control?.endIfAborted(id);
+function endAborted({ aborts }: LeaseGroup, ids: readonly number[] | undefined): void {
+  if (ids !== undefined) for (const id of ids) aborts?.endIfAborted(id);
 }
 
 /** The successors keep their lease numbers, so that a late ack can still succeed. `revokeSuccessors` ends that. */
@@ -246,10 +297,9 @@ function withdrawSuccessors(group: LeaseGroup, delivery: Delivery): void {
 }
 
 /** Takes a message back from its worker without counting the attempt. */
-function withdraw(group: LeaseGroup, delivery: Delivery): void {
+function withdraw(group: LeaseGroup, delivery: Delivery, name: Transition = 'take_back'): void {
   delivery.attempts -= 1;
   // A workflow's steps reset its attempts, although it has run before.
-  if (delivery.attempts === 0 && !group.workflows?.journals.get(group, delivery.id)?.entries)
-    delivery.first_received_ms = 0;
-  group.unsettled.setState(delivery, DeliveryState.WAITING);
+  if (delivery.attempts === 0 && !group.progressOf(delivery.id)?.has_begun) delivery.first_received_ms = 0;
+  transition(group, delivery, name);
 }

@@ -1,9 +1,9 @@
 /** Passes each command of the queue to the rules, when the first replica applies it. */
 import type { Command } from '../../../../src/ts/paxos/replicated_log.js';
 import { decode, type PartitionCommand, type SendResponse } from '../../../../src/ts/protocol/messages.js';
+import type { StampedCommand } from '../../../../src/ts/store/host/partitions/command_format.js';
 import { CommandKind, decodeCommand } from '../../../../src/ts/store/host/state/command.js';
 import type { StoreStateMachine } from '../../../../src/ts/store/host/state/state_machine.js';
-import type { StampedCommand } from '../../../../src/ts/store/queue/command.js';
 import type { LeaseGrant } from '../../../../src/ts/store/queue/grant.js';
 import type { Reporter } from '../workflows/rules.js';
 import { checkHolds, type Hold } from './hold_rules.js';

@@ -1,4 +1,6 @@
 /** The pairs of an operation and a kind of state, and what it takes for the two to meet. */
+
+import { waitingSendsOf } from '../../../../src/ts/store/features/forwarding/state/waiting_sends.js';
 import type { Facts } from './facts.js';
 import { type Job, shareKey, type View } from './view.js';
 
@@ -13,7 +15,7 @@ export const STATES = {
   keys: (job, view) => [...view.values()].some((other) => other.id !== job.id && other.is_open && shareKey(job, other)),
   tenants: ({ content }) => content.tenant !== '',
   'waiting sends': ({ name, partition }, _, facts) =>
-    facts.all('numbers', name).some((number) => partition.waiting_sends.has(Number(number))),
+    facts.all('numbers', name).some((number) => waitingSendsOf(partition).has(Number(number))),
   journals: ({ journal }) => journal.length > 0,
   children: ({ content, group, unfinished_children }, _, facts) =>
     unfinished_children > 0 ||

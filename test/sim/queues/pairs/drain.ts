@@ -1,5 +1,11 @@
 /** The end of a run: all work must finish, the schedules must go on, and then no state may be left. */
 import { partitionStats } from '../../../../src/ts/store/delivery/admin/stats.js';
+import { waitingSendsOf } from '../../../../src/ts/store/features/forwarding/state/waiting_sends.js';
+import { identitiesOf } from '../../../../src/ts/store/features/identities/state/identities.js';
+import { returningOf } from '../../../../src/ts/store/features/returns/state/returning.js';
+import { schedulesOf } from '../../../../src/ts/store/features/schedules/state/state.js';
+import { workflowsOf } from '../../../../src/ts/store/features/workflows/state/slot.js';
+import { rowBytesOf } from '../../../../src/ts/store/host/memory/usage.js';
 import type { Partition } from '../../../../src/ts/store/queue/partition.js';
 import { checkAllArrived, publicId } from './rules/forwarding.js';
 import { checkOrphans } from './rules/workflows.js';
@@ -36,14 +42,14 @@ export async function drain(world: World): Promise<void> {
     } while (after !== '');
     for (const name of names) {
       const hasRun = (): boolean =>
-        partitionsOf(world).some(({ schedules }) => (schedules?.get(name)?.last_ms ?? 0) > since_ms);
+        partitionsOf(world).some((each) => (schedulesOf(each)?.get(name)?.last_ms ?? 0) > since_ms);
       observer.check(await workUntil(world, hasRun), 'a schedule goes on', name);
       await clock.finish(client.schedules.delete(queue, name));
     }
   }
-  const isForwarding = ({ waiting_sends, returning, settings, groups }: Partition): boolean =>
-    waiting_sends.count + returning.count > 0 ||
-    (settings.dead_letter_queue !== '' && [...groups.values()].some(({ dead }) => dead.count > 0));
+  const isForwarding = (partition: Partition): boolean =>
+    waitingSendsOf(partition).count + returningOf(partition).refs.count > 0 ||
+    (partition.settings.dead_letter_queue !== '' && [...partition.groups.values()].some(({ dead }) => dead.count > 0));
   await workUntil(
     world,
     () =>
@@ -52,8 +58,7 @@ export async function drain(world: World): Promise<void> {
   );
   for (const job of observer.jobs) observer.check(!job.is_open, 'every message finishes', job);
   checkAllArrived(observer);
-  const areJoined = (): boolean =>
-    !partitionsOf(world).some(({ control }) => control?.workflows?.spawned.unfinished_count);
+  const areJoined = (): boolean => !partitionsOf(world).some((each) => workflowsOf(each)?.spawned.unfinished_count);
   observer.check(await workUntil(world, areJoined), 'every child is counted', 'a parent still awaits one');
 }
 
@@ -67,7 +72,7 @@ export async function checkNothingLeft(world: World): Promise<void> {
     // A new master looks at once for the journals of forwarded dead letters, and not only after ten minutes.
     for (const store of world.cluster.stores) restart(world, store);
     // It takes 10 s to ask for children, and only then learns of those whose ends a restore has taken back.
-    const has_children = partitionsOf(world).some(({ control }) => control?.workflows?.spawned.targets.size);
+    const has_children = partitionsOf(world).some((each) => workflowsOf(each)?.spawned.targets.size);
     await clock.advance(has_children ? 12_000 : 6_000);
   }
   for (const each of partitionsOf(world))
@@ -102,7 +107,7 @@ function partitionsOf({ cluster }: World): Partition[] {
 
 /** Lists the counts and sizes of a partition that are not zero. */
 function leftIn(partition: Partition): string {
-  const { shared, control } = partition;
+  const { shared } = partition;
   const { bytes, history_bytes, waiting_sends, groups } = partitionStats(partition, 0);
   const sizes = {
     bytes,
@@ -115,11 +120,11 @@ function leftIn(partition: Partition): string {
     tenants: partition.delayed_tenant_bytes,
     outcomes: shared?.groups.some(({ outcomes }) => outcomes.state_bytes > 0),
     ends: shared?.groups.some(({ ends }) => ends?.state_bytes),
-    renewals: shared?.groups.some(({ renewals }) => renewals?.state_bytes),
+    renewals: shared?.groups.some((group) => identitiesOf(group)?.renewals.state_bytes),
     lifted_blocks: shared?.groups.some(({ redrives }) => redrives.lifted !== null),
-    control: control?.state_bytes,
-    workflows: control?.workflows?.state_bytes,
-    ended_journals: control?.workflows?.journals.ended_bytes,
+    rows: rowBytesOf(partition),
+    workflows: workflowsOf(partition)?.state_bytes,
+    ended_journals: workflowsOf(partition)?.journals.ended_bytes,
   };
   return Object.entries(sizes)
     .flatMap(([name, size]) => (size ? `${name}=${size}` : []))

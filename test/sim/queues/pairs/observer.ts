@@ -2,8 +2,8 @@
 
 import { DedupMode } from '../../../../src/ts/common/queue_api/message_fields.js';
 import { decode, type PartitionCommand, type SendResponse } from '../../../../src/ts/protocol/messages.js';
+import type { StampedCommand } from '../../../../src/ts/store/host/partitions/command_format.js';
 import { CommandKind, decodeCommand } from '../../../../src/ts/store/host/state/command.js';
-import type { StampedCommand } from '../../../../src/ts/store/queue/command.js';
 import type { LeaseGrant } from '../../../../src/ts/store/queue/grant.js';
 import type { Partition } from '../../../../src/ts/store/queue/partition.js';
 import { restoreFrom, snapshotOf } from '../../../store/named/replicated/leases/fixture.js';

@@ -1,13 +1,14 @@
 /** A copy of what a partition says about its messages. The rules compare the copies before and after each command. */
 
 import type { QueueMessage } from '../../../../src/ts/protocol/messages.js';
-import { renewalOf } from '../../../../src/ts/store/features/identities/state/new_keys.js';
+import { renewalOf } from '../../../../src/ts/store/features/identities/state/identities.js';
 import {
   type MessageStatus,
   statusOf,
   statusOfDeadLetter,
 } from '../../../../src/ts/store/features/results/state/status.js';
 import type { Entry, Signal } from '../../../../src/ts/store/features/workflows/state/journal_rows.js';
+import { workflowsOf } from '../../../../src/ts/store/features/workflows/state/slot.js';
 import type { LeaseGroup } from '../../../../src/ts/store/queue/lease_group.js';
 import { hasLostHistory, isLostLetter } from '../../../../src/ts/store/queue/lost_history.js';
 import type { Partition } from '../../../../src/ts/store/queue/partition.js';
@@ -85,7 +86,8 @@ export function viewOf(partition: Partition, contents: ReadonlyMap<string, Conte
   const view = new Map<string, Job>();
   const [ready, delayed] = [byId(partition.messages.from(0)), byId(partition.delayed.table.from(0))];
   for (const [group_id, group] of partition.groups) {
-    const { workflows, unsettled } = group;
+    const { unsettled } = group;
+    const workflows = workflowsOf(group);
     const rows = workflows?.journals.entries;
     const dead = byId(group.dead.from(0));
     const open = byId([

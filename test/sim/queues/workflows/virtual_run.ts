@@ -2,6 +2,7 @@
 import { sleep } from '../../../../src/ts/common/time/environment.js';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { SIGNAL_READS_KEPT } from '../../../../src/ts/store/features/workflows/state/signal_reads.js';
+import { workflowsOf } from '../../../../src/ts/store/features/workflows/state/slot.js';
 import type { Partition } from '../../../../src/ts/store/queue/partition.js';
 import { REF_BYTES } from '../../../../src/ts/store/queue/tables/message_ref.js';
 import { LANE_BYTES } from '../../../../src/ts/store/queue/tables/ref_chunk.js';
@@ -112,11 +113,12 @@ export abstract class VirtualRun {
 
   async #checkCleanup(): Promise<void> {
     await this.clock.advance(CLEANUP_MS);
-    for (const { queue, control } of this.cluster.stores.flatMap(({ state }) => [...state.values()])) {
+    for (const partition of this.cluster.stores.flatMap(({ state }) => [...state.values()])) {
+      const { queue } = partition;
       // The ring of reads and the row with their count outlast the workflows.
-      const reads = Math.min(control?.workflows?.signal_reads.count ?? 0, SIGNAL_READS_KEPT);
+      const reads = Math.min(workflowsOf(partition)?.signal_reads.count ?? 0, SIGNAL_READS_KEPT);
       const ring_bytes = reads === 0 ? 0 : (reads + 1) * (REF_BYTES + LANE_BYTES);
-      const bytes = (control?.workflows?.state_bytes ?? 0) - ring_bytes;
+      const bytes = (workflowsOf(partition)?.state_bytes ?? 0) - ring_bytes;
       if (bytes > 0) this.violate('state left', `queue ${queue.name} keeps ${bytes} bytes for finished workflows`);
     }
   }

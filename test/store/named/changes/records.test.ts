@@ -3,6 +3,7 @@
 import test from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { digestOf, keyIdOf } from '../../../../src/ts/protocol/queues/keys.js';
+import { durableSourcesOf } from '../../../../src/ts/store/features/outbox/state/feature.js';
 import type { CallOptions } from '../../../../src/ts/store_client/queues/connection/connection.js';
 import type { QueueClient } from '../../../../src/ts/store_client/queues/queue_client.js';
 import { like } from '../../../support/like.js';
@@ -170,7 +171,7 @@ for (const [label, step] of RECORDED_STEPS) {
     const change = { id: 'step', began_ms: clock.monotonic_ms(), until_ms: Infinity, is_repeated: false };
     const held = () => [
       store.partition('jobs').group(1).backlog_count,
-      store.partition('jobs').durable_sources.sequences.size,
+      durableSourcesOf(store.partition('jobs')).sequences.size,
     ];
     await run(sendFromSource(client));
     store.log.intercept = () => {

@@ -1,6 +1,7 @@
 /** The queue "orders" in a virtual store, with sends of the mode `once`. Follow-ups come from "parts". */
 import type { ExecutionContext } from 'ava';
 import { DedupConflictError } from '../../../../src/ts/protocol/queues/dedup_conflict.js';
+import { dedupIdsOf } from '../../../../src/ts/store/features/dedup/state/dedup_ids.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import type { OutgoingMessage, SendResult } from '../../../../src/ts/store_client/queues/sending/sender.js';
 import { message, sendAll } from '../fixture.js';
@@ -42,7 +43,7 @@ export async function startOnce(t: ExecutionContext, settings: NewQueueSettings 
     list: async (state: 'ready' | 'dead', group = 'default') =>
       (await run(client.admin.listMessages('orders', { state, group, limit: 1_000 }))).messages,
     /** The number of ids that the first partition remembers. */
-    idCount: () => store.partition('orders').control?.once.rows.count ?? 0,
+    idCount: () => dedupIdsOf(store.partition('orders'))?.once.rows.count ?? 0,
   };
 }
 

@@ -178,7 +178,7 @@ test('below feature level 9, the mode once is the mode window', async (t) => {
   const { client, run, store } = await startWorkflowsAtLevel8(t);
   const outcomes = async () => (await run(client.send('orders', [A, once('a', 'refund')]))).map(outcomeOf);
   t.deepEqual(await outcomes(), ['stored', 'duplicate']);
-  t.is(store.partition('orders').control, null);
+  t.is(store.partition('orders').sparse, null);
   await store.raiseLevel();
   t.deepEqual(await outcomes(), ['duplicate', 'duplicate']);
 });

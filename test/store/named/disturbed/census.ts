@@ -2,7 +2,9 @@
 import { decode } from '../../../../src/ts/protocol/messages.js';
 import { EntryState } from '../../../../src/ts/protocol/queues/methods.js';
 import { withStableKeys } from '../../../../src/ts/protocol/queues/settings.js';
+import { waitingSendsOf } from '../../../../src/ts/store/features/forwarding/state/waiting_sends.js';
 import { statusesOf } from '../../../../src/ts/store/features/results/state/status.js';
+import { returningOf } from '../../../../src/ts/store/features/returns/state/returning.js';
 import type { Partition } from '../../../../src/ts/store/queue/partition.js';
 import { DeliveryState } from '../../../../src/ts/store/queue/tables/delivery.js';
 import type { MessageRef } from '../../../../src/ts/store/queue/tables/message_ref.js';
@@ -85,7 +87,7 @@ function entriesOf({ log, state: times }: VirtualStore, partition: Partition): E
     for (const { group, status } of statusesOf(partition, ref.id, times))
       if (status.state === 'delayed') add(group?.entry.name ?? '', 'delayed', [ref]);
   }
-  for (const { refs } of partition.waiting_sends.targets()) add('', 'sending', refs.from(0));
-  add('', 'returning', partition.returning.from(0));
+  for (const { refs } of waitingSendsOf(partition).targets()) add('', 'sending', refs.from(0));
+  add('', 'returning', returningOf(partition).refs.from(0));
   return found.sort((one, other) => one.position - other.position);
 }

@@ -2,6 +2,7 @@
 
 import type { ForwardedMessage } from '../../../../src/ts/protocol/messages.js';
 import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';
+import { waitingSendsOf } from '../../../../src/ts/store/features/forwarding/state/waiting_sends.js';
 import { NO_REQUEST_FIELDS } from '../../../../src/ts/store_client/queues/settling/ack_sends.js';
 import type { Leased, TestQueue } from '../replicated/leases/fixture.js';
 
@@ -32,7 +33,7 @@ export function ackWith(
 
 /** The bodies of the waiting sends, target by target. */
 export function waitingBodies({ partition, replica }: TestQueue, queue_uid?: number): string[] {
-  const targets = [...partition.waiting_sends.targets()].filter(
+  const targets = [...waitingSendsOf(partition).targets()].filter(
     (each) => each.queue_uid === (queue_uid ?? each.queue_uid),
   );
   return targets.flatMap(({ refs }) => Array.from(refs.from(0), (ref) => replica.read(ref)));

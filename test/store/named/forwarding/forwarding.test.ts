@@ -1,6 +1,7 @@
 /** Acks with sends from their client to their targets, on two stores in virtual time. */
 import test, { type ExecutionContext } from 'ava';
 import { ACK_SENDS_MAX, WAITING_SEND_LIMITS } from '../../../../src/ts/protocol/queues/limits.js';
+import { waitingSendsOf } from '../../../../src/ts/store/features/forwarding/state/waiting_sends.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { partitionOfKey } from '../../../../src/ts/store_client/queues/sending/partitioning.js';
 import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sending/sender.js';
@@ -31,7 +32,7 @@ async function withTwoStores(t: ExecutionContext, settings: NewQueueSettings = {
     const results = await run(client.leases.ack('orders', receipts ?? (await lease(sends.length)), { sends }));
     return results.map((error) => error?.reason ?? 'ok');
   };
-  const waiting = () => source.partition('orders').waiting_sends.count;
+  const waiting = () => waitingSendsOf(source.partition('orders')).count;
   const untilForwarded = () => clock.until('the sends are forwarded', () => waiting() === 0);
   const stored = async () => (await run(client.admin.stats('emails'))).sent;
   const list = async () => (await run(client.waiting_sends.list('orders'))).sends;
@@ -222,7 +223,7 @@ test('reconciliation finds a waiting send that is missing from its table', async
   const { source, target, ack } = await withTwoStores(t);
   target.reserve_bytes = 0;
   await ack([[toEmails('a'), toEmails('b')]]);
-  for (const { refs } of source.partition('orders').waiting_sends.targets()) refs.remove(refs.last_position);
+  for (const { refs } of waitingSendsOf(source.partition('orders')).targets()) refs.remove(refs.last_position);
   source.queues.reconcile();
   const finding = { kind: 'settlement', consumer_group: null, expected: { items: 2 }, found: { items: 1 } };
   like(t, source.findings.splice(0), [finding]);
@@ -241,7 +242,7 @@ async function withManyPairs(t: ExecutionContext, settings: NewQueueSettings) {
   const calls = countSends(cluster);
   const sends = receipts.map(() => keysOf(emails).map((key) => toEmails('x'.repeat(100), { key })));
   await run(client.leases.ack('orders', receipts, { sends }));
-  const waiting = () => [...store.state.values()].reduce((sum, { waiting_sends }) => sum + waiting_sends.count, 0);
+  const waiting = () => [...store.state.values()].reduce((sum, each) => sum + waitingSendsOf(each).count, 0);
   return { clock, client, run, calls, waiting };
 }
 

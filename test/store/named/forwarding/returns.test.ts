@@ -6,6 +6,7 @@ import {
   earlierOrigins,
   previousOrigin,
 } from '../../../../src/ts/protocol/queues/origins.js';
+import { returningOf } from '../../../../src/ts/store/features/returns/state/returning.js';
 import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiving/received_messages.js';
 import { like } from '../../../support/like.js';
 import { startVirtual } from '../../../support/virtual_store.js';
@@ -154,11 +155,11 @@ for (const [name, remove] of Object.entries(DELETIONS)) {
       group_id: 1,
     });
     void callService(store, 'ReturnMessages', target, request).catch(() => undefined);
-    await clock.until('the return has begun', () => store.partition('review').returning.count === 1);
+    await clock.until('the return has begun', () => returningOf(store.partition('review')).refs.count === 1);
     await run(remove(client.catalog));
     store.restart();
     store.log.refuse(null);
-    await clock.until('the return has ended', () => store.partition('review').returning.count === 0);
+    await clock.until('the return has ended', () => returningOf(store.partition('review')).refs.count === 0);
     like(t, await next('review'), { origin: { queue: 'orders' } });
   });
 }

@@ -2,6 +2,7 @@
 import test from 'ava';
 import type { ForwardedMessage } from '../../../../src/ts/protocol/messages.js';
 import { ACK_SENDS_MAX, WAITING_SEND_LIMITS } from '../../../../src/ts/protocol/queues/limits.js';
+import { waitingSendsOf } from '../../../../src/ts/store/features/forwarding/state/waiting_sends.js';
 import { like } from '../../../support/like.js';
 import { keyed, LEASE_MS, level3Replica, TestQueue } from '../replicated/leases/fixture.js';
 import { ackWith, forwarded, waitingBodies } from './fixture.js';
@@ -90,7 +91,8 @@ test('sends are carried forward, are removed for one target at a time, and then 
   const queue = new TestQueue({ history_ms: 0 });
   ackNew(queue, [[forwarded('a', 7), forwarded('b', 7, 1), forwarded('c', 7), forwarded('d', 8)]]);
   queue.tick(1);
-  const { waiting_sends, state_bytes } = queue.partition;
+  const { state_bytes } = queue.partition;
+  const waiting_sends = waitingSendsOf(queue.partition);
   queue.carry();
   t.is(queue.state.firstNeeded(), queue.replica.log.length);
   const [a = 0, c = 0] = Array.from(

@@ -1,6 +1,7 @@
 /** The same piece of work has the same key after a redrive, a replay and a restore. */
 import test from 'ava';
 import * as identity from '../../../../src/ts/common/queue_api/identity.js';
+import { identitiesOf } from '../../../../src/ts/store/features/identities/state/identities.js';
 import { message } from '../fixture.js';
 import { definitionOf } from '../schedules/fixture.js';
 import { HOUR_MS } from '../shared_store.js';
@@ -198,7 +199,8 @@ test('the count of redrives takes state only in a queue with the setting, and en
     const { create, send, take, kill, ack, client, run, store, clock } = startAtLevel8(t);
     const { queue } = await create('jobs', { stable_keys, history_ms: 1_000 });
     const target = store.queues.connection.targetOf({ queue, index: 0, group_id: 1 });
-    const countBytes = () => store.queues.context.partition(target).group(1).redrive_counts?.state_bytes ?? 0;
+    const countBytes = () =>
+      identitiesOf(store.queues.context.partition(target).group(1))?.redrive_counts.state_bytes ?? 0;
     await send('jobs', message('acknowledged'));
     for (const end of ['ack', 'drop']) {
       await kill(await take('jobs'));

@@ -4,6 +4,8 @@ import { ERROR_BYTES_MAX, PROGRESS_BYTES_MAX } from '../../../../src/ts/common/q
 import { FIRST_PARTITION_NUMBER, GROUPS_MAX } from '../../../../src/ts/protocol/queues/limits.js';
 import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';
 import { roomOf } from '../../../../src/ts/store/cluster/moves/master/room.js';
+import { waitingSendsOf } from '../../../../src/ts/store/features/forwarding/state/waiting_sends.js';
+import { schedulesOf } from '../../../../src/ts/store/features/schedules/state/state.js';
 import { forwarded } from '../forwarding/fixture.js';
 import { startMoves } from '../moves/fixture.js';
 import { definitionOf } from '../schedules/fixture.js';
@@ -64,7 +66,7 @@ test('a page of waiting sends visits only one send beyond its limit', async (t) 
   const sends = Array.from({ length: 50 }, () => forwarded('a'));
   await run(store.queues.context.apply(target, 'ack_with_sends', { settlement, send_counts: [50], sends }));
   let visits = 0;
-  for (const { refs } of store.partition('jobs').waiting_sends.targets()) {
+  for (const { refs } of waitingSendsOf(store.partition('jobs')).targets()) {
     const from = refs.from.bind(refs);
     Object.assign(refs, {
       *from(position: number) {
@@ -130,7 +132,7 @@ test('a schedule sends nothing from a store that is exhausted, whichever store i
       await run(client.schedules.put('jobs', `${name}-${key}`, definition));
     }
   }
-  const own = Array.from(source.partition('jobs').schedules?.after('') ?? [], ({ name }) => name);
+  const own = Array.from(schedulesOf(source.partition('jobs'))?.after('') ?? [], ({ name }) => name);
   t.true(own.length > 0);
   source.memory_limits.state_bytes_max = 1;
   for (const name of own) await assertRefused(t, run(client.schedules.run('jobs', name)), 'queue_full');

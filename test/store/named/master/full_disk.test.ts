@@ -6,6 +6,8 @@ import { encode, type Init, type PartitionCommand } from '../../../../src/ts/pro
 import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';
 import { StrictOrder } from '../../../../src/ts/protocol/queues/strict_order.js';
 import { StepKind } from '../../../../src/ts/protocol/queues/workflows.js';
+import { waitingSendsOf } from '../../../../src/ts/store/features/forwarding/state/waiting_sends.js';
+import { durableSourcesOf } from '../../../../src/ts/store/features/outbox/state/feature.js';
 import { encodeLastMark } from '../../../../src/ts/store/features/restores/state/last_mark.js';
 import { encodeRelayCommand } from '../../../../src/ts/store/features/restores/state/relay_table.js';
 import { targetOf } from '../../../../src/ts/store/host/context.js';
@@ -89,8 +91,8 @@ test('after every command has been repeated on a full disk, a drain, a purge and
   const [running] = await run(store.queues.context.apply(sender, 'lease', { max: 1, per_key: 1 }));
   const workflow = { id: running?.id, lease: running?.lease };
   const removable = () => [
-    store.partition('sender').waiting_sends.count,
-    store.partition('sender').durable_sources.sequences.size,
+    waitingSendsOf(store.partition('sender')).count,
+    durableSourcesOf(store.partition('sender')).sequences.size,
   ];
   t.deepEqual(removable(), [1, 2]);
   fill(store);

@@ -5,7 +5,9 @@ import type { Init, PartitionCommand } from '../../../../src/ts/protocol/message
 import { hasReason } from '../../../../src/ts/protocol/queues/errors.js';
 import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';
 import { StrictOrder } from '../../../../src/ts/protocol/queues/strict_order.js';
+import { waitingSendsOf } from '../../../../src/ts/store/features/forwarding/state/waiting_sends.js';
 import { historyBytes } from '../../../../src/ts/store/features/history/state/history.js';
+import { workflowsOf } from '../../../../src/ts/store/features/workflows/state/slot.js';
 import { type CommandTarget, RefusalError, targetOf } from '../../../../src/ts/store/host/context.js';
 import { FullDiskGate, type Operation } from '../../../../src/ts/store/host/upkeep/full_disk.js';
 import { like } from '../../../support/like.js';
@@ -124,7 +126,7 @@ test('a signal of up to 1 KiB is paced if it ends a wait, and a larger one count
   await (await begin()).wait('go', 'signal');
   const partition = store.partition('orders');
   const group = partition.group(1);
-  const name_hash = group.workflows?.journals.waitOf(group, 1)?.name_hash;
+  const name_hash = workflowsOf(group)?.journals.waitOf(group, 1)?.name_hash;
   const useOf = classifier(store, targetOf(partition));
   t.is(await useOf('signal', { id: 1, name_hash, record: Buffer.alloc(KIB) }), 'paced');
   t.is(await useOf('signal', { id: 1, name_hash, record: Buffer.alloc(KIB + 1) }), 'work');
@@ -139,7 +141,7 @@ test("the removal of a child's notices is written only if it covers the oldest o
   await child.ack();
   const target = { queue_uid: store.partition('orders').queue.queue_uid, partition: 0 };
   const partition = child_store.partition('parts');
-  const through = partition.control?.workflows?.children.from(target)?.notices.refs.first?.position ?? 0;
+  const through = workflowsOf(partition)?.children.from(target)?.notices.refs.first?.position ?? 0;
   const useOf = classifier(child_store, targetOf(partition));
   t.is(await useOf('notices_sent', { target, through }), 'always');
   t.deepEqual(await useOf('notices_sent', { target, through: through - 1 }), { answer: 0 });
@@ -152,7 +154,7 @@ test('the removal of forwarded messages is written only if it covers the oldest 
   await receive();
   const target = forwarded('next');
   await apply('ack_with_sends', { settlement: ack(1, 1), send_counts: [1], sends: [target] });
-  const through = store.partition('jobs').waiting_sends.to(target)?.refs.first?.position ?? 0;
+  const through = waitingSendsOf(store.partition('jobs')).to(target)?.refs.first?.position ?? 0;
   t.is(await useOf('forwarded', { target, through }), 'always');
   t.deepEqual(await useOf('forwarded', { target, through: through - 1 }), { answer: 0 });
   t.deepEqual(await useOf('forwarded', { target: { ...target, partition: 1 }, through }), { answer: 0 });

@@ -2,13 +2,14 @@
 import test from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { encodeEndRestoreHold } from '../../../../src/ts/store/features/restores/state/last_restore.js';
+import { markMayHaveRun } from '../../../../src/ts/store/features/restores/state/lost_time.js';
+import { schedulesOf } from '../../../../src/ts/store/features/schedules/state/state.js';
 import { RestorePause } from '../../../../src/ts/store/host/backup/pause.js';
 import { RestoreMarker } from '../../../../src/ts/store/host/backup/restore_marker.js';
 import { targetOf } from '../../../../src/ts/store/host/context.js';
 import { MASTER_LIMITS } from '../../../../src/ts/store/host/limits.js';
 import { NamedQueues } from '../../../../src/ts/store/host/named_queues.js';
 import { StoreStateMachine } from '../../../../src/ts/store/host/state/state_machine.js';
-import { markMayHaveRun } from '../../../../src/ts/store/queue/lost_history.js';
 import { like } from '../../../support/like.js';
 import { startVirtual } from '../../../support/virtual_store.js';
 import { bodiesOf, message, sendAll } from '../fixture.js';
@@ -107,11 +108,12 @@ test('the runs of a hold follow the policy of their schedule', async (t) => {
   for (const missed of policies)
     await run(client.schedules.put('jobs', missed, definitionOf(missed, { every_ms: MINUTE_MS, missed })));
   hold([store]);
-  await clock.advance((store.partition('jobs').schedules?.wake_ms ?? 0) - clock.wall_ms() + 2.5 * MINUTE_MS);
+  await clock.advance((schedulesOf(store.partition('jobs'))?.wake_ms ?? 0) - clock.wall_ms() + 2.5 * MINUTE_MS);
   t.is(store.partition('jobs').sent, 0);
   await run(resume(client));
   await clock.advance(100);
-  const { schedules, sent } = store.partition('jobs');
+  const { sent } = store.partition('jobs');
+  const schedules = schedulesOf(store.partition('jobs'));
   t.deepEqual([sent, policies.map((name) => schedules?.get(name)?.missed_runs)], [4, [0, 2, 3]]);
 });
 
@@ -125,14 +127,15 @@ test("the runs of a restore's pause follow the policy, and those of an operator'
   };
   for (const name of names) await declare(name);
   await run(client.schedules.setPaused('jobs', 'paused', true));
-  const due_ms = store.partition('jobs').schedules?.wake_ms ?? 0;
+  const due_ms = schedulesOf(store.partition('jobs'))?.wake_ms ?? 0;
   store.backUp()(new RestorePause(), false);
   await clock.advance(due_ms - clock.wall_ms() + 2.5 * MINUTE_MS);
   await declare('none', 'skip');
   for (const name of names) await run(client.schedules.setPaused('jobs', name, false));
   await clock.advance(100);
   const counts = () => {
-    const { schedules, sent } = store.partition('jobs');
+    const { sent } = store.partition('jobs');
+    const schedules = schedulesOf(store.partition('jobs'));
     return [sent, names.map((name) => schedules?.get(name)?.missed_runs)];
   };
   t.deepEqual(counts(), [3, [0, 3, 0]]);

@@ -4,6 +4,7 @@ import { FEATURE_LEVEL_MIN } from '../../../../src/ts/common/queue_api/feature_l
 import { PhxError } from '../../../../src/ts/errors.js';
 import type { QueueSettings } from '../../../../src/ts/protocol/messages.js';
 import { CATCH_UP_RUNS_MAX } from '../../../../src/ts/store/features/schedules/master/plan.js';
+import { schedulesOf } from '../../../../src/ts/store/features/schedules/state/state.js';
 import { targetOf } from '../../../../src/ts/store/host/context.js';
 import { partitionOfKey } from '../../../../src/ts/store_client/queues/sending/partitioning.js';
 import { like } from '../../../support/like.js';
@@ -314,7 +315,7 @@ test('a partition forgets the settled last messages of deleted schedules', async
     await run(client.schedules.delete('jobs', `once-${count}`));
     await drain();
   }
-  t.is(store.partition('jobs').schedules?.last_messages.size, 1);
+  t.is(schedulesOf(store.partition('jobs'))?.last_messages.size, 1);
 });
 
 test('overlap: skip misses runs while the last one waits in the forwarder', async (t) => {
@@ -417,7 +418,7 @@ test('runs that are slow to plan start in several turns of the event loop', asyn
   const { clock, store, put, drain } = await start(t);
   const names = [...'abcdef'];
   for (const name of names) await put(name, { cron: '0 0 1 1 *' });
-  const { schedules } = store.partition('jobs');
+  const schedules = schedulesOf(store.partition('jobs'));
   if (schedules === null) throw new Error('the partition has no schedules');
   const [now, postpone] = [clock.monotonic_ms.bind(clock), schedules.postpone.bind(schedules)];
   const turns: number[] = [];

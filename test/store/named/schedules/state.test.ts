@@ -5,6 +5,7 @@ import {
   copyDefinition,
   SCHEDULES_BYTES_MAX,
   Schedules,
+  schedulesOf,
   sizeOfSchedule,
 } from '../../../../src/ts/store/features/schedules/state/state.js';
 import { SEND_STATE_BYTES_MAX } from '../../../../src/ts/store/queue/limits.js';
@@ -21,8 +22,8 @@ function declare(queue: TestQueue, name: string, fields: Fields = HOURLY, next_m
   return queue.apply('schedule', { name, definition: definitionOf(name, fields), next_ms });
 }
 
-function schedulesOf({ partition }: TestQueue): Schedules {
-  return partition.schedules ?? new Schedules();
+function schedulesIn({ partition }: TestQueue): Schedules {
+  return schedulesOf(partition) ?? new Schedules();
 }
 
 /** A queue with the schedule "a" at version 1. */
@@ -54,7 +55,7 @@ for (const [name, [fields, expected]] of Object.entries(REDECLARATIONS)) {
   test(`a declaration that changes ${name} gives version ${expected.version}, and ${outcome} the next run`, (t) => {
     const queue = withSchedule();
     declare(queue, 'a', { ...HOURLY, ...fields }, 2_000);
-    like(t, schedulesOf(queue).get('a'), expected);
+    like(t, schedulesIn(queue).get('a'), expected);
   });
 }
 
@@ -67,7 +68,7 @@ const CHANGES: Record<string, Init<ScheduleCommand>> = {
 for (const [name, change] of Object.entries(CHANGES)) {
   test(`a run that was planned before ${name} is refused`, (t) => {
     const queue = withSchedule();
-    const run = { name: 'a', version: schedulesOf(queue).get('a')?.version, run: { due_ms: 1_000, missed: 1 } };
+    const run = { name: 'a', version: schedulesIn(queue).get('a')?.version, run: { due_ms: 1_000, missed: 1 } };
     queue.apply('schedule', { name: 'a', ...change });
     t.is(
       refusalOf(() => queue.apply('schedule', run)),
@@ -82,12 +83,12 @@ test('the totals of sent and missed runs include those of deleted schedules', (t
   const schedule = { name: 'a', next_ms: 3_000, run: { missed: 1, sent_ms: 2_000 } };
   queue.send(['run'], { schedule });
   queue.apply('schedule', { name: 'a', remove: true });
-  like(t, schedulesOf(queue), { count: 0, sent_runs: 1, missed_runs: 4 });
+  like(t, schedulesIn(queue), { count: 0, sent_runs: 1, missed_runs: 4 });
 });
 
 test('the size and the listing of the schedules follow each declaration and deletion', (t) => {
   const queue = withSchedule();
-  const state = () => [schedulesOf(queue).bytes, ...Array.from(schedulesOf(queue).after(''), ({ name }) => name)];
+  const state = () => [schedulesIn(queue).bytes, ...Array.from(schedulesIn(queue).after(''), ({ name }) => name)];
   t.deepEqual(state(), [sizeOf('a'), 'a']);
   declare(queue, 'b');
   t.deepEqual(state(), [sizeOf('a') + sizeOf('b'), 'a', 'b']);
@@ -98,7 +99,7 @@ test('the size and the listing of the schedules follow each declaration and dele
 });
 
 test('removing an unknown schedule changes nothing', (t) => {
-  const schedules = schedulesOf(withSchedule());
+  const schedules = schedulesIn(withSchedule());
   schedules.remove('unknown');
   like(t, schedules, { count: 1, bytes: sizeOf('a') });
 });
@@ -106,7 +107,7 @@ test('removing an unknown schedule changes nothing', (t) => {
 test('the schedules of a partition may fill their limit exactly', (t) => {
   const queue = withSchedule();
   queue.replica.twin = null;
-  schedulesOf(queue).bytes = SCHEDULES_BYTES_MAX - sizeOf('b', bodyOf(5));
+  schedulesIn(queue).bytes = SCHEDULES_BYTES_MAX - sizeOf('b', bodyOf(5));
   t.deepEqual(
     [6, 5].map((bytes) => refusalOf(() => declare(queue, 'b', bodyOf(bytes)))),
     ['too_many_schedules', null],
@@ -137,7 +138,7 @@ function sendRuns(queue: TestQueue, ...names: string[]): void {
 }
 
 function rememberedOf(queue: TestQueue): string[] {
-  return [...schedulesOf(queue).last_messages.keys()];
+  return [...schedulesIn(queue).last_messages.keys()];
 }
 
 for (const [name, remembered] of [

@@ -3,6 +3,8 @@ import test from 'ava';
 import { HISTORY_LOST } from '../../../../src/ts/common/text/error_text.js';
 import { UNREAD_SIGNALS_MAX } from '../../../../src/ts/protocol/queues/limits.js';
 import { Verdict } from '../../../../src/ts/protocol/queues/verdicts.js';
+import { dedupIdsOf } from '../../../../src/ts/store/features/dedup/state/dedup_ids.js';
+import { outboxIdsOf } from '../../../../src/ts/store/features/outbox/state/feature.js';
 import { REMEMBERED_NUMBERS } from '../../../../src/ts/store/features/outbox/state/recent_verdicts.js';
 import { like } from '../../../support/like.js';
 import { HOUR_MS } from '../workflows/fixture.js';
@@ -189,7 +191,8 @@ test('with stable_keys, both ids find a message for as long as the queue has it,
   t.is(await abort('dies'), 'aborted');
   await clock.advance(HOUR_MS);
   t.is(await abort('a'), 'unknown_target');
-  like(t, store.partition('orders').control, { outbox_ids: { state_bytes: 0 }, unique: { state_bytes: 0 } });
+  const partition = store.partition('orders');
+  t.deepEqual([outboxIdsOf(partition)?.state_bytes, dedupIdsOf(partition)?.unique.state_bytes], [0, 0]);
 });
 
 test('a message that comes back from a dead-letter queue is still found, and still belongs to its outbox', async (t) => {

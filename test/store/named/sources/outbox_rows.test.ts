@@ -2,6 +2,7 @@
 import test from 'ava';
 import { HISTORY_LOST } from '../../../../src/ts/common/text/error_text.js';
 import { Verdict } from '../../../../src/ts/protocol/queues/verdicts.js';
+import { durableSourcesOf } from '../../../../src/ts/store/features/outbox/state/feature.js';
 import { REMEMBERED_NUMBERS } from '../../../../src/ts/store/features/outbox/state/recent_verdicts.js';
 import { like } from '../../../support/like.js';
 import { HOUR_MS } from '../workflows/fixture.js';
@@ -33,7 +34,7 @@ test('without stable_keys, the verdicts say so, an original is named by its id, 
     { name: 'b', dedup_id: 'y' },
   ]);
   like(t, results, [{ verdict: 'stored' }, { verdict: 'duplicate', target: results[0]?.id }]);
-  t.is(store.partition('orders').control, null);
+  t.is(store.partition('orders').sparse, null);
 });
 
 test('a repeated request gets the first verdicts and ids from every partition, also after a restart', async (t) => {
@@ -57,7 +58,7 @@ test('a partition remembers the verdicts of a bounded range of numbers, until th
   const [forgotten, remembered] = await sendRows(rows(2), 1);
   t.deepEqual(forgotten, { id: '', duplicate: true });
   like(t, remembered, { verdict: 'stored', duplicate: true });
-  const { durable_sources } = store.partition('orders');
+  const durable_sources = durableSourcesOf(store.partition('orders'));
   t.true(durable_sources.state_bytes > REMEMBERED_NUMBERS * 50);
   await run(client.sources.delete('orders', SOURCE));
   t.is(durable_sources.state_bytes, 0);
@@ -249,7 +250,7 @@ test('a row that never began leaves no mark behind in a queue without history', 
   const { sendRows, store, clock } = await startOutbox(t, { history_ms: 0 });
   await sendRows([{ name: 'a', row: resent('stored_stable', { abort: { verdict: Verdict.aborted_unstarted } }) }]);
   await clock.advance(HOUR_MS);
-  t.is(store.partition('orders').control?.may_have_run.count, 0);
+  t.is(store.partition('orders').sparse?.may_have_run.count, 0);
 });
 
 test('a row that is sent again before it is due cannot have begun', async (t) => {

@@ -1,5 +1,6 @@
 /** The aborts that a handler catches. */
 import test, { type ExecutionContext } from 'ava';
+import { isAbortPending } from '../../../../src/ts/store/features/workflows/state/abort_requests.js';
 import { like } from '../../../support/like.js';
 import { message } from '../fixture.js';
 import { assertRefused } from '../shared_store.js';
@@ -20,7 +21,7 @@ async function startCatching(t: ExecutionContext) {
     order: await next(),
     abort: (force = false) => run(client.status.abort('orders', id, { reason: 'left', force })),
     status: async () => (await run(client.status.find('orders', id))).groups[0],
-    hasNotice: () => store.partition('orders').group(1).isAbortPending(1),
+    hasNotice: () => isAbortPending(store.partition('orders').group(1), 1),
   };
 }
 

@@ -35,9 +35,9 @@ test('a replay that is purged before it is scheduled leaves no state once its me
   for (let batch = 0; batch < 10; batch += 1) await run(sendAll(client, 'orders', ...Array(1_000).fill(message(''))));
   await run(client.admin.purge('orders', 'default'));
   await run(Promise.all([client.admin.replay('orders', 'default', 0), client.admin.purge('orders', 'default')]));
-  const { control } = store.partition('orders').group(1);
-  t.not(control?.replayed.count ?? 0, 0);
+  const { sparse } = store.partition('orders').group(1);
+  t.not(sparse?.replayed.count ?? 0, 0);
   cluster.history_bytes_max = 0;
   await clock.advance(5_000);
-  t.is(control?.replayed.count, 0);
+  t.is(sparse?.replayed.count, 0);
 });

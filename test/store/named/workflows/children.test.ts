@@ -4,6 +4,8 @@ import { commandsIn } from '../../../../src/ts/paxos/driver/recovery.js';
 import { decode } from '../../../../src/ts/protocol/messages.js';
 import { CHILD_DETAILS_BYTES_MAX, CHILDREN_MAX } from '../../../../src/ts/protocol/queues/limits.js';
 import { ResultNote } from '../../../../src/ts/protocol/queues/methods.js';
+import { waitingSendsOf } from '../../../../src/ts/store/features/forwarding/state/waiting_sends.js';
+import { workflowsOf } from '../../../../src/ts/store/features/workflows/state/slot.js';
 import { AfterGapMachine } from '../../../../src/ts/store/host/backup/after_gap.js';
 import { TwoCutMachine } from '../../../../src/ts/store/host/backup/two_cuts.js';
 import { like } from '../../../support/like.js';
@@ -248,7 +250,7 @@ test('a spawn stops at the limits of waiting sends and of children, and results 
   for (let at = 0; at < 10; at += 1) await order.spawn(`${at}`, 1_000);
   await assertRefused(t, order.spawn('more', 1), 'queue_full', /queue "parts"/);
   // The soak reaches these two limits with real messages.
-  const spawned = store.partition('orders').control?.workflows?.spawned;
+  const spawned = workflowsOf(store.partition('orders'))?.spawned;
   const parent = spawned?.parents.firstFrom(0);
   if (parent !== undefined)
     spawned?.save({ ...parent, total: CHILDREN_MAX, detail_bytes: CHILD_DETAILS_BYTES_MAX - 1 });
@@ -272,8 +274,8 @@ test('a restore and a recovery keep the outcomes and signals that came after the
       machine.apply(0, at, commandsIn(log.value(0, at) as Uint8Array));
     const [partition] = machine.features(0).partitions.values();
     const group = partition?.group(1);
-    like(t, group?.workflows?.parentOf(group, 1), { total: 2, acknowledged: 1, failed: 0 });
-    t.is(group?.workflows?.journals.rows.count, 5, 'the spawn, its counts, the join, the result and the signal');
+    like(t, group && workflowsOf(group)?.parentOf(group, 1), { total: 2, acknowledged: 1, failed: 0 });
+    t.is(workflowsOf(group)?.journals.rows.count, 5, 'the spawn, its counts, the join, the result and the signal');
     t.false(group?.unsettled.get(1)?.is_suspended, 'the signal has woken the parent');
   }
 });
@@ -345,7 +347,7 @@ test('children that wait for a deleted queue are lost, and their sends are dropp
   await waitingParent(world, 5);
   await world.run(world.client.catalog.deleteQueue('parts'));
   t.deepEqual(await join(world), joined(5, 0, 5));
-  t.is(world.store.partition('orders').waiting_sends.count, 0);
+  t.is(waitingSendsOf(world.store.partition('orders')).count, 0);
 });
 
 test('a parent that may read the reason of a child learns that its last lease expired', async (t) => {
@@ -387,7 +389,7 @@ test('a restore keeps the result of a child whose parent was replayed between th
   for (let at = 1; at <= log.appliedThrough(0); at += 1)
     machine.apply(0, at, commandsIn(log.value(0, at) as Uint8Array));
   const [partition] = machine.features(0).partitions.values();
-  t.is(partition?.control?.workflows?.journals.rows.count, 4, 'the spawn, its counts, the join and the result');
+  t.is(workflowsOf(partition)?.journals.rows.count, 4, 'the spawn, its counts, the join and the result');
 });
 
 test("an outcome is not discarded because the catalog briefly lacks the parent's queue", async (t) => {

@@ -3,6 +3,7 @@
 import test from 'ava';
 import { StrictOrder, strictOrderFromJson } from '../../../../src/ts/protocol/queues/strict_order.js';
 import { ChildState } from '../../../../src/ts/protocol/queues/workflows.js';
+import { workflowsOf } from '../../../../src/ts/store/features/workflows/state/slot.js';
 import { like } from '../../../support/like.js';
 import { message } from '../fixture.js';
 import { callService } from '../master/fixture.js';
@@ -280,7 +281,7 @@ test('a late report of a redrive hides a dead child only until the next check', 
   const world = await startWorkflows(t);
   const { id } = await awaitDeadChild(world);
   const partition = world.store.partition('orders');
-  const [to] = partition.control?.workflows?.spawned.targets.values() ?? [];
+  const [to] = workflowsOf(partition)?.spawned.targets.values() ?? [];
   const outcomes = [{ number: to?.dead.first, state: ChildState.redriven, child: {} }];
   const target = world.store.queues.connection.targetOf(partition);
   await world.run(callService(world.store, 'ReportChildren', target, { queue_uid: to?.queue_uid, outcomes }));

@@ -1,6 +1,7 @@
 /** A join with `must_succeed` says whether it has failed, and whether that failure is a refusal. */
 import test, { type ExecutionContext } from 'ava';
 import { ChildState } from '../../../../src/ts/protocol/queues/workflows.js';
+import { workflowsOf } from '../../../../src/ts/store/features/workflows/state/slot.js';
 import type { Wait } from '../../../../src/ts/store_client/queues/workflows/workflow_client.js';
 import { like } from '../../../support/like.js';
 import { callService } from '../master/fixture.js';
@@ -127,7 +128,7 @@ async function failJoin(
 /** Returns a function that sends the parent a copy of a report on its first unfinished child. */
 function reporterOfFirstChild({ store, run }: Flows) {
   const partition = store.partition('orders');
-  const [to] = partition.control?.workflows?.spawned.targets.values() ?? [];
+  const [to] = workflowsOf(partition)?.spawned.targets.values() ?? [];
   const [number, target] = [to?.unfinished.first, store.queues.connection.targetOf(partition)];
   return (state: number, outcome = '') => {
     const outcomes = [{ number, state, child: { outcome } }];

@@ -3,6 +3,7 @@ import type { ExecutionContext } from 'ava';
 import { FEATURE_LEVEL_MAX } from '../../../../src/ts/common/queue_api/feature_levels.js';
 import { decode, type JournalEntry } from '../../../../src/ts/protocol/messages.js';
 import { EntryKind, entryValue, STEP_KINDS } from '../../../../src/ts/protocol/queues/workflows.js';
+import { workflowsOf } from '../../../../src/ts/store/features/workflows/state/slot.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiving/received_messages.js';
 import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sending/sender.js';
@@ -129,7 +130,7 @@ export async function startWorkflows(
     stateBytes: () =>
       cluster.stores
         .flatMap(({ state }) => [...state.values()])
-        .reduce((sum, { control }) => sum + (control?.workflows?.state_bytes ?? 0), 0),
+        .reduce((sum, each) => sum + (workflowsOf(each)?.state_bytes ?? 0), 0),
     missLookups: (count: number) => store.missLookups(count),
     /** Restarts both stores from new checkpoints. */
     restart() {

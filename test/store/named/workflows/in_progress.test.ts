@@ -1,5 +1,6 @@
 /** Replays, restarts, full queues and full disks that meet an unfinished workflow. */
 import test from 'ava';
+import { waitingSendsOf } from '../../../../src/ts/store/features/forwarding/state/waiting_sends.js';
 import { like } from '../../../support/like.js';
 import { KIB, MIB } from '../../../support/virtual_store.js';
 import { bodiesOf, message } from '../fixture.js';
@@ -24,7 +25,7 @@ test('a full queue takes the children of its own workflows, even if many childre
   const order = await begin(message('x'.repeat(MIB - KIB)));
   for (const name of ['a', 'b', 'c']) await order.spawn(name, 1_000, { queue: 'orders' });
   await clock.advance(5_000);
-  t.is(store.partition('orders').waiting_sends.count, 0);
+  t.is(waitingSendsOf(store.partition('orders')).count, 0);
 });
 
 test('a full disk takes large steps and nacks only within its share for work', async (t) => {

@@ -6,6 +6,7 @@ import {
   SIGNAL_VALUE_BYTES_MAX,
   UNREAD_SIGNALS_MAX,
 } from '../../../../src/ts/protocol/queues/limits.js';
+import { workflowsOf } from '../../../../src/ts/store/features/workflows/state/slot.js';
 import { like } from '../../../support/like.js';
 import { KIB, MIB } from '../../../support/virtual_store.js';
 import { message, receiptsOf, sendAll } from '../fixture.js';
@@ -478,7 +479,7 @@ test('a journal counts as history only while no group needs its message', async 
   ] as const) {
     await act();
     await clock.advance(100);
-    const bytes = store.partition('orders').control?.workflows?.journals.ended_bytes ?? 0;
+    const bytes = workflowsOf(store.partition('orders'))?.journals.ended_bytes ?? 0;
     t.is(bytes > LARGEST.length, is_history, String(act));
   }
 });
@@ -488,7 +489,7 @@ test('the journal of a dead letter is no history', async (t) => {
   const order = await begin();
   await order.record('a');
   await order.nack({ dead: true });
-  t.is(store.partition('orders').control?.workflows?.journals.ended_bytes, 0);
+  t.is(workflowsOf(store.partition('orders'))?.journals.ended_bytes, 0);
 });
 
 test('a repeated signal gets its first answer after a restart and a move, and displaces no record of a change', async (t) => {

@@ -1,5 +1,6 @@
 /** Workflows that have begun must be able to finish when a queue, the memory or the disk is full. */
 import test from 'ava';
+import { waitingSendsOf } from '../../../../src/ts/store/features/forwarding/state/waiting_sends.js';
 import { like } from '../../../support/like.js';
 import { KIB, MIB, type VirtualStore } from '../../../support/virtual_store.js';
 import { message, receiptsOf, sendAll } from '../fixture.js';
@@ -148,7 +149,7 @@ test('without memory, a queue takes the children of its workflows only as fast a
     await spawn(name, 10, { queue: 'orders' });
     await clock.advance(2_000);
   }
-  t.is(store.partition('orders').waiting_sends.count, 10);
+  t.is(waitingSendsOf(store.partition('orders')).count, 10);
 });
 
 test("two full queues take each other's children and the sends ahead of them, but no others", async (t) => {
@@ -173,6 +174,6 @@ test("two full queues take each other's children and the sends ahead of them, bu
   t.deepEqual(await delivered(), [0, 0]);
   for (const name of ['b', 'c', 'd']) await order.spawn(name, 1_000);
   await clock.advance(5_000);
-  const { count } = store.partition('orders').waiting_sends;
+  const { count } = waitingSendsOf(store.partition('orders'));
   t.true(count > 0 && count <= 2_000, `${count} children wait until earlier ones have started`);
 });

@@ -3,7 +3,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { HISTORY_LOST } from '../../../../src/ts/common/text/error_text.js';
 import { StrictOrder } from '../../../../src/ts/protocol/queues/strict_order.js';
-import { renewalOf } from '../../../../src/ts/store/features/identities/state/new_keys.js';
+import { renewalOf } from '../../../../src/ts/store/features/identities/state/identities.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { like } from '../../../support/like.js';
 import { message } from '../fixture.js';
@@ -30,7 +30,7 @@ async function startOrders(t: ExecutionContext, settings: NewQueueSettings = {})
     statuses: async (id: string) => (await run(client.status.find('orders', id))).groups,
     counts: async () => (await run(client.admin.stats('orders'))).groups,
     drop: () => run(client.admin.drop('orders', 'default', { all: true })),
-    marked: () => store.partition('orders').control?.may_have_run.count ?? 0,
+    marked: () => store.partition('orders').sparse?.may_have_run.count ?? 0,
   };
 }
 
@@ -131,7 +131,7 @@ test('a queue without stable_keys marks nothing, and reports aborted', async (t)
   const { send, restore, abort, store } = await startOrders(t, { stable_keys: false });
   const id = await send();
   await restore();
-  t.is(store.partition('orders').control, null);
+  t.is(store.partition('orders').sparse, null);
   like(t, (await abort(id)).groups, [ABORTED]);
 });
 
@@ -286,7 +286,7 @@ test('an abort in one group leaves the message to the others, also while it is d
   await run(client.catalog.putGroup('orders', 'mail', {}));
   const id = await send({ delay_ms: HOUR_MS });
   // A row of the outbox that is sent again has its whole delay again, although it may have run.
-  store.partition('orders').useControl().may_have_run.add(1);
+  store.partition('orders').useSparse().may_have_run.add(1);
   const waiting = { state: 'delayed', details: { outcome: '', abort_requested: true } };
   like(t, await abort(id, { group: 'default' }), { abort_applied: true, groups: [waiting, { state: 'delayed' }] });
   await clock.advance(2 * HOUR_MS);

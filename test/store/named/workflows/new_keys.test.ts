@@ -1,6 +1,8 @@
 /** Replays and redrives of a queue with `stable_keys`, through the masters: across queues, restarts, moves and restores. */
 
 import test, { type ExecutionContext } from 'ava';
+import { identitiesOf } from '../../../../src/ts/store/features/identities/state/identities.js';
+import { workflowsOf } from '../../../../src/ts/store/features/workflows/state/slot.js';
 import {
   type DeadLetterRemoval,
   removeDeadLetters,
@@ -108,7 +110,7 @@ test('a renewal comes back from the dead-letter queue after the history has lost
     await order.nack({ dead: true });
     await moved();
     await clock.until('the history is empty', () => store.partition('orders').messages.count === 0);
-    t.is(store.partition('orders').group(1).renewals?.state_bytes, 0);
+    t.is(identitiesOf(store.partition('orders').group(1))?.renewals.state_bytes, 0);
     t.is(await redrive({ new_keys }), 1);
   }
   const [first = 0, , second = 0] = renewals;
@@ -152,7 +154,7 @@ test('a parent stops counting a child as dead once a replay has taken its dead l
   await order.wait('packed', 'children');
   const deadChildren = () => {
     const group = store.partition('orders').group(1);
-    return group.workflows?.awaitedChildrenOf(group, order.sequence_number).dead;
+    return workflowsOf(group)?.awaitedChildrenOf(group, order.sequence_number).dead;
   };
   await (await next('parts')).nack({ dead: true });
   await clock.until('the parent knows of the dead child', () => deadChildren() === 1);
@@ -170,6 +172,6 @@ test('neither a replay nor new_keys changes a dead letter history_lost', async (
   await run(client.status.abort('orders', id, {}));
   t.deepEqual([await replay(), await replay(true), await poll()], [0, 0, []]);
   await redrive({ new_keys: true });
-  t.is(store.partition('orders').group(1).renewals, null);
+  t.is(identitiesOf(store.partition('orders').group(1))?.renewals.is_empty ?? true, true);
   t.is(store.partition('orders').group(1).dead.count, 1);
 });

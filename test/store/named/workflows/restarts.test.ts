@@ -1,5 +1,6 @@
 /** Workflows that continue as new, and redrives from a step. */
 import test from 'ava';
+import { workflowsOf } from '../../../../src/ts/store/features/workflows/state/slot.js';
 import { like } from '../../../support/like.js';
 import { message, sendAll } from '../fixture.js';
 import { assertRefused } from '../shared_store.js';
@@ -160,7 +161,7 @@ for (const leaves of ['continues as new', 'loses its journal']) {
     await order.spawn('again', 2);
     const [kept, early, late] = [await next('parts'), await next('parts'), await next('parts')];
     const end = (child: typeof kept) => child.ack().then(() => clock.advance(500));
-    const workflows = store.partition('orders').control?.workflows;
+    const workflows = workflowsOf(store.partition('orders'));
     await order.nack({ dead: true });
     await redrive('again');
     await end(early);
@@ -224,7 +225,7 @@ test('a redrive that runs out of steps removes the entries before the next signa
   for (const order of orders) await order.wait('approved', 'signal', 0).then(() => order.nack({ dead: true }));
   await redrive('approved');
   const group = store.partition('orders').group(1);
-  t.is([...(group.workflows?.journals.by_group.get(1)?.range(0) ?? [])].at(-1)?.entries, 1, 'the work is put off');
+  t.is([...(workflowsOf(group)?.journals.by_group.get(1)?.range(0) ?? [])].at(-1)?.entries, 1, 'the work is put off');
   t.false((await run(client.workflows.signal('orders', orders[0]?.id ?? '', { name: 'approved', value: '1' }))).late);
   await signal(orders[0]?.id ?? '', 'other');
   like(t, (await poll()).at(-1), { id: orders[1]?.id, steps: [{ generation: 1 }] });

@@ -4,6 +4,7 @@ import test, { type ExecutionContext } from 'ava';
 import { commandsIn } from '../../../../src/ts/paxos/driver/recovery.js';
 import { StrictOrder } from '../../../../src/ts/protocol/queues/strict_order.js';
 import { SIGNAL_READS_KEPT } from '../../../../src/ts/store/features/workflows/state/signal_reads.js';
+import { workflowsOf } from '../../../../src/ts/store/features/workflows/state/slot.js';
 import { stateOfSignal } from '../../../../src/ts/store/features/workflows/state/watched_signals.js';
 import { TwoCutMachine } from '../../../../src/ts/store/host/backup/two_cuts.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog/catalog_client.js';
@@ -28,7 +29,7 @@ async function start(t: ExecutionContext, settings: NewQueueSettings = {}) {
       (await run(client.signal_reads.send('orders', message, { name: 'go', value, id }, options))).ticket,
     /** Pushes all reads out of the ring. */
     fillRing() {
-      const reads = store.partition('orders').control?.workflows?.signal_reads;
+      const reads = workflowsOf(store.partition('orders'))?.signal_reads;
       for (let at = 0; at <= SIGNAL_READS_KEPT; at += 1) reads?.add(1_000_000, { name_hash: 1, id_hash: 0 });
     },
   };
@@ -56,10 +57,7 @@ test('the answer outlasts the history, a restart and a move', async (t) => {
   const [read, unread] = [await watch(order.id, 'a'), await watch(order.id, 'b')];
   await order.suspend(any('first'));
   await order.ack();
-  await clock.until(
-    'the journal is gone',
-    () => store.partition('orders').control?.workflows?.journals.by_group.size === 0,
-  );
+  await clock.until('the journal is gone', () => workflowsOf(store.partition('orders'))?.journals.by_group.size === 0);
   restart();
   await run(client.moves.start({ queue: 'orders', stores: [2] }));
   await clock.until('the move has ended', () => store.machine.features(0).catalog.moves.by_id.size === 0);
@@ -228,7 +226,7 @@ test('a forgotten read is never reported as unread, and a held wait forgets noth
 
 test('the reads count as state, which is bounded and has the same size after a restart', async (t) => {
   const { begin, watch, store, restart, fillRing } = await start(t);
-  const bytes = () => store.partition('orders').control?.workflows?.state_bytes ?? 0;
+  const bytes = () => workflowsOf(store.partition('orders'))?.state_bytes ?? 0;
   await watch((await begin()).id, 'a');
   const before = bytes();
   fillRing();

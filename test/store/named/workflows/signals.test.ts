@@ -2,6 +2,7 @@
 import test from 'ava';
 import { SIGNAL_IDS_KEPT, UNREAD_SIGNALS_MAX } from '../../../../src/ts/protocol/queues/limits.js';
 import { ENTRY_PLACES } from '../../../../src/ts/store/features/workflows/state/journal_rows.js';
+import { workflowsOf } from '../../../../src/ts/store/features/workflows/state/slot.js';
 import { like } from '../../../support/like.js';
 import { assertRefused } from '../shared_store.js';
 import { describe, HOUR_MS, startWorkflows, startWorkflowsAtLevel8 } from './fixture.js';
@@ -175,7 +176,7 @@ test('a late signal is not stored in a place that the journal needs for its entr
   await order.wait('approved', 'signal', 0);
   await say(order.id, 'approved', 1);
   const group = store.partition('orders').group(1);
-  const journals = group.workflows?.journals;
+  const journals = workflowsOf(group)?.journals;
   const journal = journals?.get(group, 1);
   const [late] = (journal && journals?.entries.signalsOf(journal)) ?? [];
   if (journals === undefined || journal === undefined || late === undefined) throw new Error('no signal is stored');

@@ -1,6 +1,10 @@
 /** The CountWork method, by which the catalog learns what a deletion would destroy. */
 import type { RemainingWork } from '../../../protocol/messages.js';
 import { QueueError } from '../../../protocol/queues/errors.js';
+import { waitingSendsOf } from '../../features/forwarding/state/waiting_sends.js';
+import { returningOf } from '../../features/returns/state/returning.js';
+import { schedulesOf } from '../../features/schedules/state/state.js';
+import { workflowsOf } from '../../features/workflows/state/slot.js';
 import type { Partition } from '../../queue/partition.js';
 import { groupStats } from './stats.js';
 
@@ -13,7 +17,7 @@ export function remainingWork(partition: Partition, group_id: number, wall_ms: n
   const work = { unfinished: 0, dead: 0, waiting_sends: 0, schedules: 0 };
   if (group_id === 0) {
     work.waiting_sends = outgoingCount(partition);
-    work.schedules = partition.schedules?.count ?? 0;
+    work.schedules = schedulesOf(partition)?.count ?? 0;
   }
   for (const group of groups) {
     const { ready, in_flight, delayed, dead } = groupStats(partition, group, wall_ms);
@@ -26,8 +30,10 @@ export function remainingWork(partition: Partition, group_id: number, wall_ms: n
 }
 
 /** What a partition holds for other partitions. It outlasts the deletion of a group. */
-function outgoingCount({ waiting_sends, returning, control }: Partition): number {
+function outgoingCount(partition: Partition): number {
+  const waiting_sends = waitingSendsOf(partition);
+  const returning = returningOf(partition).refs;
   let count = waiting_sends.count + returning.count;
-  for (const { notices } of control?.workflows?.children.senders.values() ?? []) count += notices.count;
+  for (const { notices } of workflowsOf(partition)?.children.senders.values() ?? []) count += notices.count;
   return count;
 }

@@ -1,6 +1,7 @@
 /** The counts of partitions and groups. All of them are kept up to date, so reading them scans no messages. */
 
 import type { GroupStats, Init, PartitionStats } from '../../../protocol/messages.js';
+import { waitingSendsOf } from '../../features/forwarding/state/waiting_sends.js';
 import { currentCut, historyBytes, oldestInHistory } from '../../features/history/state/history.js';
 import type { QueueContext } from '../../host/context.js';
 import type { Times } from '../../queue/command.js';
@@ -25,7 +26,7 @@ export function partitionStats(partition: Partition, wall_ms: number): Partition
 /** The counts of a partition without those of its groups. */
 export function ownStats(partition: Partition, wall_ms: number): Omit<PartitionStats, 'groups'> {
   const { sent, unconsumed_bytes: bytes, expired, unmatched } = partition;
-  const { count: waiting_sends, oldest_ms } = partition.waiting_sends;
+  const { count: waiting_sends, oldest_ms } = waitingSendsOf(partition);
   const [history_bytes, history_since_ms] = [historyBytes(partition), oldestInHistory(partition)?.time_ms ?? 0];
   const cut = currentCut(partition, wall_ms);
   return {
@@ -71,7 +72,7 @@ export function groupStats(partition: Partition, group: LaneGroup, wall_ms: numb
     group_id: group.entry.group_id,
     ready: ready_count,
     in_flight: in_flight.size,
-    delayed: partition.delayedCount(group) - (group.control?.aborted_delay_count ?? 0) + delayed_count,
+    delayed: partition.delayedCount(group) - (group.aborts?.delayed_count ?? 0) + delayed_count,
     dead: group.dead.count,
     staying_dead: stayingCount(group),
     blocked_keys: group.blocked_keys,

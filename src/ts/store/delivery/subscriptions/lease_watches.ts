@@ -2,6 +2,7 @@ import type { Init, QueueTarget, WatchLeasesRequest, WatchLeasesResponse } from 
 import { checkArgument, checkInteger, QueueError } from '../../../protocol/queues/errors.js';
 import { checkBatch, RECEIVE_WAIT_MS_MAX } from '../../../protocol/queues/limits.js';
 import type { RpcCaller } from '../../../rpc/server/connection.js';
+import { isAbortPending } from '../../features/workflows/state/abort_requests.js';
 import type { QueueContext } from '../../host/context.js';
 import { EXPIRED, LOST } from '../../queue/tables/lease_numbers.js';
 
@@ -92,7 +93,7 @@ export class LeaseWatches {
     for (const [index, id] of ids.entries()) {
       const lease = leases[index] ?? 0;
       if (group.unsettled.get(id)?.lease === lease) {
-        if (group.isAbortPending(id)) notices.aborted.push(index);
+        if (isAbortPending(group, id)) notices.aborted.push(index);
       } else if ([LOST, EXPIRED].includes(group.leases.endingOf(lease))) notices.revoked.push(index);
     }
     return notices;

@@ -5,9 +5,10 @@ import { decode, type SentMessage } from '../../../protocol/messages.js';
 import { QueueError } from '../../../protocol/queues/errors.js';
 import type { EncodedCatalogCommand } from '../../cluster/catalog/state/feature.js';
 import { resumesService } from '../../cluster/moves/state/apply.js';
-import type { StampedCommand } from '../../queue/command.js';
+import { dedupIdsOf } from '../../features/dedup/state/dedup_ids.js';
 import type { Partition } from '../../queue/partition.js';
 import { appendMessages } from '../partitions/append.js';
+import type { StampedCommand } from '../partitions/command_format.js';
 import { beginCommand } from '../partitions/feature.js';
 import { holderOf, isInWindow } from '../partitions/once.js';
 import { CommandKind, decodeCommand } from '../state/command.js';
@@ -107,7 +108,7 @@ function freeDoubtfulId(partition: Partition, message: SentMessage, wall_ms: num
   const holder = message.dedup_mode === DedupMode.once ? holderOf(partition, message.dedup_digest, wall_ms) : undefined;
   if (holder === undefined || isInWindow(partition, holder, wall_ms)) return;
   if (holder.content_hash !== message.content_hash || holder.sent_ms <= wall_ms - partition.settings.history_ms)
-    partition.control?.once.remove(holder.key);
+    dedupIdsOf(partition)?.once.remove(holder.key);
 }
 
 /** The command that settled the original may be left out, so a message of the mode `pending` is always stored. */

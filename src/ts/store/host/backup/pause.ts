@@ -2,6 +2,7 @@
 import type { GroupEntry, QueueEntry } from '../../../protocol/messages.js';
 import { EntryState } from '../../../protocol/queues/methods.js';
 import type { Catalog } from '../../cluster/catalog/state/state.js';
+import { schedulesOf } from '../../features/schedules/state/state.js';
 import type { GroupPartitions } from '../partitions/state.js';
 
 /** In `pause_groups`, stands for the groups that push when the partition returns. No group has this id. */
@@ -42,7 +43,8 @@ export class RestorePause {
   pausePartitions(partitions: GroupPartitions, catalog: Catalog): void {
     this.#has_catalog ||= catalog.cluster_id !== 0;
     for (const partition of partitions.values()) {
-      const { queue, queue_id, schedules } = partition;
+      const { queue, queue_id } = partition;
+      const schedules = schedulesOf(partition);
       for (const schedule of [...(schedules?.after('') ?? [])].filter(({ paused }) => !paused)) {
         schedules?.set({ ...schedule, paused: true, is_paused_by_restore: true, version: ++schedules.last_version });
         this.#schedules.push({ queue: queue.name, name: schedule.name });

@@ -4,6 +4,7 @@ import { placementOf } from '../../../protocol/queues/placement.js';
 import { withStableKeys } from '../../../protocol/queues/settings.js';
 import { CATALOG_GROUP } from '../../cluster/catalog/state/feature.js';
 import { type Catalog, installedEntry } from '../../cluster/catalog/state/state.js';
+import { waitingSendsOf } from '../../features/forwarding/state/waiting_sends.js';
 import { renumberOutgoing, skipCounters } from '../../features/restores/state/counter_floor.js';
 import { groupOfQueue } from '../../shared/paxos_group.js';
 import type { GroupState } from '../state/group_state.js';
@@ -92,7 +93,7 @@ export class StoreRenewal {
     for (const partition of partitions.values()) {
       partitions.change(partition, () => {
         skipCounters(partition, this.#raise);
-        partition.waiting_sends.markMayHaveRun();
+        waitingSendsOf(partition).markMayHaveRun();
         renumberOutgoing(partition);
         // A source may have a dead letter again that it had redriven, and that lies below the highest forwarded one.
         partition.sources.clear();

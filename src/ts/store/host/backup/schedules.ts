@@ -1,5 +1,6 @@
 import type { PartitionCommand } from '../../../protocol/messages.js';
 import { changeSchedule } from '../../features/schedules/state/apply.js';
+import { schedulesOf } from '../../features/schedules/state/state.js';
 import type { CommandContext } from '../../queue/command.js';
 import type { FeatureStates } from '../state/features.js';
 
@@ -16,7 +17,7 @@ export function repeatScheduleCommand(
   const partition = partitions.find(queue_uid, queue_id);
   if (command === undefined || partition === undefined) return;
   const due_ms = command.run?.due_ms ?? 0;
-  if (due_ms !== 0 && due_ms < (partition.schedules?.get(command.name)?.next_ms ?? 0)) return;
+  if (due_ms !== 0 && due_ms < (schedulesOf(partition)?.get(command.name)?.next_ms ?? 0)) return;
   const apply = (): number => partitions.change(partition, () => changeSchedule(partition, command, now));
   if (command.change === undefined) apply();
   else changes.applyOnce(command.change, apply);

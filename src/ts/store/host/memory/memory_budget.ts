@@ -9,6 +9,8 @@ import type { GroupEntry, Init, PartitionCommand, QueueEntry, Room, SendCommand 
 import { QueueError } from '../../../protocol/queues/errors.js';
 import { LIMIT_REMEDIES } from '../../../protocol/queues/send_limits.js';
 import { ONCE_ID_BYTES } from '../../features/dedup/state/once_ids.js';
+import { nextChild } from '../../features/workflows/state/child_search.js';
+import { workflowsOf } from '../../features/workflows/state/slot.js';
 import type { LeaseGroup } from '../../queue/lease_group.js';
 import { DRAINING_LEASES_MAX, STATE_WEIGHTS } from '../../queue/limits.js';
 import type { Partition } from '../../queue/partition.js';
@@ -141,7 +143,7 @@ export class MemoryBudget {
     let bytes = messages.length * MESSAGE_BYTES;
     for (const { dedup_digest, content_hash } of messages)
       if (dedup_digest.length > 0) bytes += content_hash === 0 ? STATE_WEIGHTS.dedup_id : ONCE_ID_BYTES;
-    if (is_awaited && partition.control?.workflows?.needs_children !== false) this.checkRoomForStep(partition);
+    if (is_awaited && workflowsOf(partition)?.needs_children !== false) this.checkRoomForStep(partition);
     else this.checkRoom(partition, bytes);
     this.#addPending(partition, bytes);
     return bytes;
@@ -241,7 +243,8 @@ export class MemoryBudget {
    */
   #leaseLimits(partition: Partition, group: LeaseGroup): { max: number; children_from?: number; is_draining?: true } {
     if (this.#fits(partition, LEASE, 0)) return { max: Number.POSITIVE_INFINITY };
-    const { unsettled, dead, workflows } = group;
+    const { unsettled, dead } = group;
+    const workflows = workflowsOf(group);
     const { total } = this.accounts;
     const bytes_max = this.#live_bytes_max;
     const is_exhausted = this.#is_exhausted;
@@ -253,7 +256,7 @@ export class MemoryBudget {
     if (workflows?.spawned.targets.size && unsettled.count >= allowance && busy < allowance) {
       // Parents have used up the allowance, and only their children can end them.
       const search = { from: this.#children_from.get(group) ?? 1, steps: new StepBudget(CHILD_SEARCH_STEPS) };
-      const child = partition.laneGroup(group.entry.group_id).selection.nextChild(search);
+      const child = nextChild(partition, partition.laneGroup(group.entry.group_id), search);
       this.#children_from.set(group, search.from);
       if (child !== undefined) return { max: allowance - busy, children_from: child.id };
     }

@@ -1,5 +1,11 @@
 /** Estimates the memory that partitions take on a replica. No replicated state depends on these estimates. */
+
+import { dedupIdsOf } from '../../features/dedup/state/dedup_ids.js';
 import { historyBytes, historySum } from '../../features/history/state/history.js';
+import { outboxIdsOf } from '../../features/outbox/state/feature.js';
+import { returningOf } from '../../features/returns/state/returning.js';
+import { schedulesOf } from '../../features/schedules/state/state.js';
+import { workflowsOf } from '../../features/workflows/state/slot.js';
 import { LIST_BYTES } from '../../queue/lanes/lane_lists.js';
 import { STATE_WEIGHTS } from '../../queue/limits.js';
 import type { Partition } from '../../queue/partition.js';
@@ -57,18 +63,19 @@ export function fixedBytes(groups: number, partitions = 1): number {
 
 /** Estimates a partition's memory from its counts, without visiting its messages. */
 export function usageOf(partition: Partition): Usage {
-  const { messages, shared, groups, delayed, state_bytes, control } = partition;
+  const { messages, shared, groups, delayed, state_bytes } = partition;
   const usage = new Usage();
   const history_count = historySum(partition).count;
   const history_fraction = history_count / Math.max(1, messages.count);
   const links_bytes = (shared?.chains.key_count ?? 0) > 0 ? messages.count * LINKS_BYTES : 0;
   const lanes_bytes = shared?.lanes.memory_bytes ?? 0;
   let history_bytes = history_fraction * (messages.state_bytes + links_bytes + lanes_bytes);
-  const control_bytes = control === null ? 0 : control.state_bytes - control.once.orphan_bytes;
-  history_bytes += (control_bytes * history_count) / Math.max(1, messages.count + delayed.table.count);
+  // The ids whose messages have left are no part of the history.
+  const row_bytes = rowBytesOf(partition) - (dedupIdsOf(partition)?.once.orphan_bytes ?? 0);
+  history_bytes += (row_bytes * history_count) / Math.max(1, messages.count + delayed.table.count);
   let heap_bytes = (1 - history_fraction) * lanes_bytes;
   const future_lanes_bytes = delayed.lane_count * LIST_BYTES;
-  heap_bytes += future_lanes_bytes + partition.delayed_tenant_bytes + (partition.schedules?.heap_bytes ?? 0);
+  heap_bytes += future_lanes_bytes + partition.delayed_tenant_bytes + (schedulesOf(partition)?.heap_bytes ?? 0);
   for (const { unsettled, blocked_keys, leases, dead, reasons } of groups.values()) {
     heap_bytes += (unsettled.count + blocked_keys) * UNSETTLED_HEAP_BYTES + leases.size * STATE_WEIGHTS.ended_lease;
     usage.dead_bytes += dead.state_bytes + reasons.state_bytes + blocked_keys * STATE_WEIGHTS.unsettled;
@@ -93,4 +100,18 @@ export function usageOf(partition: Partition): Usage {
   usage.live_bytes = state_bytes - weights_bytes + index_bytes + usage.reserved_bytes - usage.history_bytes;
   usage.heap_bytes = Math.floor(heap_bytes) + usage.reserved_bytes;
   return usage;
+}
+
+/** The size of the rows that belong to single messages, and leave with them. */
+export function rowBytesOf(partition: Partition): number {
+  if (partition.sparse === null) return 0;
+  const dedup_ids = dedupIdsOf(partition);
+  const parts = [
+    partition.sparse,
+    dedup_ids,
+    outboxIdsOf(partition),
+    workflowsOf(partition),
+    returningOf(partition).steps,
+  ];
+  return parts.reduce((bytes, part) => bytes + (part?.state_bytes ?? 0), 0);
 }

@@ -7,6 +7,8 @@ import type { ReplicaMetrics } from '../../../replica/metrics.js';
 import { GROUP_COUNTS, PARTITION_COUNTS } from '../../cluster/moves/state/event_counts.js';
 import { groupStats, ownStats } from '../../delivery/admin/stats.js';
 import { BUCKETS_MS } from '../../delivery/timings.js';
+import { schedulesOf } from '../../features/schedules/state/state.js';
+import { workflowsOf } from '../../features/workflows/state/slot.js';
 import { WHOLE_GROUP } from '../../queue/lanes/holds.js';
 import type { LaneGroup } from '../../queue/lanes/lane_group.js';
 import type { Partition } from '../../queue/partition.js';
@@ -39,11 +41,11 @@ const QUEUE_GAUGES: readonly GaugeEntry<[partition: Partition, wall_ms: number]>
     'Time since the oldest waiting send began to wait',
     (...at) => ownStats(...at).oldest_waiting_send_age_ms / 1_000,
   ],
-  ['schedules', 'Schedules of a named queue, including paused ones', ({ schedules }) => schedules?.count],
+  ['schedules', 'Schedules of a named queue, including paused ones', (partition) => schedulesOf(partition)?.count],
   [
     'unfinished_children',
     'Spawned children without an outcome',
-    ({ control }) => control?.workflows?.spawned.unfinished_count,
+    (partition) => workflowsOf(partition)?.spawned.unfinished_count,
   ],
 ];
 
@@ -63,7 +65,7 @@ const GROUP_GAUGES: readonly GaugeEntry<[partition: Partition, group: LaneGroup,
   [
     'waiting_workflows',
     'Workflows that sleep, or wait for a signal, their children or the retry of a step; they also count as delayed',
-    (_, group) => (group.workflows === null ? undefined : group.unsettled.suspended_count),
+    (_, group) => (workflowsOf(group) === null ? undefined : group.unsettled.suspended_count),
   ],
   ['dead', 'Dead letters of a lease group', (...at) => groupStats(...at).dead],
   [

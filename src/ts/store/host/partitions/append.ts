@@ -7,7 +7,9 @@ import { conflictDetail, RowConflictError } from '../../../protocol/queues/dedup
 import { QueueError } from '../../../protocol/queues/errors.js';
 import { formatMessageId } from '../../../protocol/queues/ids.js';
 import { LimitError } from '../../../protocol/queues/send_limits.js';
+import { dedupIdsOf, useDedupIds } from '../../features/dedup/state/dedup_ids.js';
 import { findReplaceable, freedBy } from '../../features/dedup/state/replacements.js';
+import { durableSourcesOf, useOutboxIds } from '../../features/outbox/state/feature.js';
 import {
   finishRows,
   hasVerdict,
@@ -15,28 +17,21 @@ import {
   originalOfResent,
   windowStartOf,
 } from '../../features/outbox/state/sent_rows.js';
+import { mayHaveFinished } from '../../features/restores/state/lost_time.js';
 import { storeReturned } from '../../features/returns/state/returns.js';
 import { noteLastMessage } from '../../features/schedules/state/last_messages.js';
+import { useWorkflows } from '../../features/workflows/state/hooks.js';
 import type { CommandContext } from '../../queue/command.js';
 import { digestText, NO_DIGEST } from '../../queue/digests.js';
 import { MAX_BYTES_ID } from '../../queue/limit_shares.js';
-import type { StateLimits } from '../../queue/limits.js';
-import { mayHaveFinished } from '../../queue/lost_history.js';
 import type { Partition } from '../../queue/partition.js';
+import { mustWait, storeAsDeadLetter, storeMessage } from '../../queue/send.js';
 import { StepBudget } from '../../queue/step_budget.js';
 import { hasFeature } from '../../queue/stored_levels.js';
-import { type MessageRef, MessageRun, withKind } from '../../queue/tables/message_ref.js';
-import type { GroupSequences } from '../../shared/producer_sequences.js';
+import { MessageRun } from '../../queue/tables/message_ref.js';
 import { checkRemembered } from '../changes/repeated_send.js';
-import { Conflict, holderOf, isInWindow, judgeOnce, storeAsDeadLetter } from './once.js';
-
-/** The part of a Paxos group's state that a send needs besides its partition. */
-export interface SendState {
-  /** The sequence numbers of the producers. */
-  readonly sequences: GroupSequences;
-  readonly state_bytes: number;
-  limitsAt(level: number): StateLimits;
-}
+import type { SendState } from './command_call.js';
+import { Conflict, holderOf, isInWindow, judgeOnce } from './once.js';
 
 /** The result of a send command. Its fields are those of a `SendResponse`. */
 export interface StoredSend {
@@ -75,7 +70,7 @@ export function appendMessages(
   const { dedup, settings } = partition;
   const steps = new StepBudget(2 * messages.length);
   dedup.expire(wall_ms - settings.dedup_window_ms, steps);
-  partition.control?.once.expire(wall_ms - settings.dedup_window_ms, steps);
+  dedupIdsOf(partition)?.once.expire(wall_ms - settings.dedup_window_ms, steps);
   const originals = checkSend(state, partition, send, wall_ms);
   // Messages that are already due must not be overtaken by later ones with the same due time.
   partition.releaseDue(now);
@@ -97,7 +92,7 @@ export function appendMessages(
   }
   if (run?.refs.length) partition.makeRunReady(run, wall_ms);
   // This may use up positions. Doing it last keeps the ids of a send consecutive.
-  for (const id of replaced) partition.control?.retire(id);
+  for (const id of replaced) dedupIdsOf(partition)?.retire(id);
   const duplicates = originals.map((original) => !isStored(send, original));
   const stored: StoredSend = conflicts.length === 0 ? { ids, duplicates } : { ids, duplicates, conflicts };
   const rows = finishRows(partition, send, stored, replaced, now);
@@ -162,7 +157,7 @@ export function repeatSend(
     else if (send.returned === undefined) store(partition, message, ids[index], replaced, now);
     else storeReturned(partition, send, index, now);
   }
-  for (const id of replaced) partition.control?.retire(id);
+  for (const id of replaced) dedupIdsOf(partition)?.retire(id);
   finishRows(partition, send, stored, replaced, now);
   recordSequences(state, partition, send, stored, now.wall_ms);
 }
@@ -192,7 +187,7 @@ function recordSequences(
   if (kindOf(send) === 'forwarded') {
     partition.sources.set(source, Math.max(partition.sources.get(source) ?? 0, messages.at(-1)?.sequence ?? 0));
   }
-  if (send.durable_source !== undefined) partition.durable_sources.advance(send.durable_source);
+  if (send.durable_source !== undefined) durableSourcesOf(partition).advance(send.durable_source);
   partition.copied_through = Math.max(partition.copied_through, copied_through);
 }
 
@@ -239,7 +234,7 @@ export function checkSend(
   const producer = send.producer_id === 0n ? null : producerOf(send);
   const cursorOf = producer === null ? null : state.sequences.lookup(partition.queue_id, producer);
   // Copied items and the messages of a source arrive in ascending order, so one number identifies all duplicates.
-  const source_through = send.durable_source && partition.durable_sources.admit(send.durable_source, queue.name);
+  const source_through = send.durable_source && durableSourcesOf(partition).admit(send.durable_source, queue.name);
   const stored_through =
     kind === 'pub_copy' ? partition.copied_through : (source_through ?? partition.sources.get(send.source));
   const new_digests = new Map<string, InSend>();
@@ -332,7 +327,7 @@ export function checkSend(
 function originalOfRepeated(partition: Partition, send: SendCommand, message: SentMessage, wall_ms: number): Original {
   const { durable_source: source } = send;
   if (source === undefined) return 0;
-  if (message.row) return partition.durable_sources.verdicts.find(source.id, message.sequence)?.message_id ?? 0;
+  if (message.row) return durableSourcesOf(partition).verdicts.find(source.id, message.sequence)?.message_id ?? 0;
   // The source has passed the number of a refused message too, and its sender may have lost that reply.
   const original = message.dedup_mode === DedupMode.once ? judgeOnce(partition, message, wall_ms) : undefined;
   return original instanceof Conflict ? original : 0;
@@ -366,12 +361,17 @@ function onceIdInWindow(partition: Partition, digest: Uint8Array, wall_ms: numbe
 
 /** The ids of the newest message of each mode with a `dedup_id`, and of earlier ones that may run, in descending order. */
 export function idsWithDigest(partition: Partition, digest: Uint8Array, wall_ms: number): number[] {
-  const { dedup, control, settings } = partition;
+  const { dedup, settings } = partition;
   const in_window = dedup.find(digestText(digest), wall_ms - settings.dedup_window_ms);
   const unique = [DedupMode.window, DedupMode.pending, DedupMode.replace].map((mode) =>
-    control?.unique.find(digest, mode),
+    dedupIdsOf(partition)?.unique.find(digest, mode),
   );
-  return [in_window, holderOf(partition, digest, wall_ms)?.key, ...unique, ...(control?.earlier.findOpen(digest) ?? [])]
+  return [
+    in_window,
+    holderOf(partition, digest, wall_ms)?.key,
+    ...unique,
+    ...(dedupIdsOf(partition)?.earlier.findOpen(digest) ?? []),
+  ]
     .filter((id) => id !== undefined)
     .sort((one, other) => other - one);
 }
@@ -388,23 +388,17 @@ function store(
   now: CommandContext,
   run?: MessageRun,
 ): number {
-  const { dedup_digest, dedup_mode, max_delay_ms, retry } = message;
+  const { dedup_digest, dedup_mode, max_delay_ms } = message;
   const earlier = dedup_mode === DedupMode.replace ? findReplaceable(partition, message, now.wall_ms) : undefined;
   const due_ms =
     max_delay_ms < 0 ? message.due_ms : Math.min(message.due_ms, (earlier?.first_ms ?? now.wall_ms) + max_delay_ms);
-  const ref = newRef(partition, message, given_id, Math.max(due_ms, now.wall_ms), now);
+  const is_ready = !mustWait(partition, due_ms, now);
+  const ref = storeMessage(partition, message, { id: given_id, due_ms, run }, now);
   const { id } = ref;
-  // A message that is already due still waits for the due messages that one command could not release.
-  const must_wait = due_ms > now.wall_ms || (due_ms > 0 && partition.delayed.next_due_ms <= now.wall_ms);
-  if (must_wait) partition.delayed.add(ref);
-  else if (run !== undefined) run.add(ref);
-  else partition.makeReady(ref);
   if (earlier !== undefined) replaced.push(earlier.id);
-  if (message.outbox_id.length > 0) partition.useControl().useOutboxIds().add(id, message.outbox_id);
-  if (message.may_have_run) partition.useControl().may_have_run.add(id);
-  if (retry !== undefined) partition.useControl().setRetries(id, retry);
+  if (message.outbox_id.length > 0) useOutboxIds(partition).add(id, message.outbox_id);
   if (dedup_mode === DedupMode.once)
-    partition.useControl().addOnceId(id, dedup_digest, message.content_hash, windowStartOf(message, now.wall_ms));
+    useDedupIds(partition).addOnceId(id, dedup_digest, message.content_hash, windowStartOf(message, now.wall_ms));
   else if (dedup_digest.length > 0) {
     const { settings, dedup, level } = partition;
     const has_window = dedup_mode === DedupMode.window;
@@ -413,16 +407,14 @@ function store(
       dedup.add(digestText(dedup_digest), id, start_ms);
     // A result can be read by its `dedup_id` for as long as the message stays.
     if (!has_window || (keepsDedupIds(settings) && hasFeature(level, 'lasting_dedup_ids')))
-      partition.useControl().addDedupId(id, dedup_digest, dedup_mode, earlier);
+      useDedupIds(partition).addDedupId(id, dedup_digest, dedup_mode, earlier);
   }
   if (message.schedule !== '') noteLastMessage(partition, message.schedule, id);
-  if (message.has_implied_key && hasFeature(now.level, 'default_order')) partition.useControl().implied_keys.add(id);
   if (message.parent !== undefined && partition.groups.has(message.parent.child_group_id)) {
-    const workflows = partition.useControl().useWorkflows();
+    const workflows = useWorkflows(partition);
     workflows.children.add(id, message.sequence, message.parent);
-    if (!must_wait && partition.has_filters) workflows.reviewSkipped(ref);
+    if (is_ready && partition.has_filters) workflows.reviewSkipped(ref);
   }
-  partition.sent += 1;
   return id;
 }
 
@@ -437,31 +429,7 @@ function setAside(
   // Only a group can have a dead letter, so in a queue without one the message waits like any other.
   if (partition.groups.size === 0)
     return store(partition, { ...message, dedup_mode: DedupMode.window, dedup_digest: NO_DIGEST }, given_id, [], now);
-  const ref = newRef(partition, message, given_id, now.wall_ms, now);
-  storeAsDeadLetter(partition, ref, now.locate(conflict_reason));
-  if (message.may_have_run) partition.useControl().may_have_run.add(ref.id);
-  if (message.retry !== undefined) partition.useControl().setRetries(ref.id, message.retry);
-  partition.sent += 1;
-  return ref.id;
-}
-
-/** Makes the reference of a new message, at the next position. */
-function newRef(
-  partition: Partition,
-  { record, key_hash, lane, kind_hash }: SentMessage,
-  given_id: number | undefined,
-  time_ms: number,
-  now: CommandContext,
-): MessageRef {
-  const { instance, offset, length, checksum } = now.locate(record);
-  const position = partition.newPosition();
-  const id = given_id ?? position;
-  const has_hash = hasFeature(now.level, 'kind_filters');
-  if (has_hash && id < partition.first_hashed_id) partition.first_hashed_id = id;
-  return withKind(
-    { position, id, key_hash, time_ms, instance, offset, length, checksum, attempts: 0, lane },
-    has_hash ? kind_hash : 0,
-  );
+  return storeAsDeadLetter(partition, message, given_id, now.locate(conflict_reason), now);
 }
 
 function producerOf({ producer_id }: SendCommand): string {

@@ -1,13 +1,5 @@
 /** What partitions need of the log. Sweeps ask for it every second, so each partition keeps it until it changes. */
-import type { Partition } from '../../queue/partition.js';
-
-/** The records that some partitions refer to. */
-export interface LogUse {
-  /** The lowest instance that holds one, or Infinity if there is none. */
-  first_instance: number;
-  count: number;
-  bytes: number;
-}
+import type { LogUse, Partition } from '../../queue/partition.js';
 
 /** Adds up the records of some partitions. It visits the tables only of those that have changed. */
 export function logUseOf(partitions: Iterable<Partition>): LogUse {

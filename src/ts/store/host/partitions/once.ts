@@ -4,12 +4,11 @@
  */
 import type { SentMessage } from '../../../protocol/messages.js';
 import { type HolderState, NEVER_RUNS } from '../../../protocol/queues/dedup_conflict.js';
+import { dedupIdsOf } from '../../features/dedup/state/dedup_ids.js';
 import type { Holder } from '../../features/dedup/state/once_ids.js';
-import { lastOutcomeOf } from '../../features/results/state/status.js';
 import type { LaneGroup } from '../../queue/lanes/lane_group.js';
+import { lastOutcomeOf } from '../../queue/outcome.js';
 import type { Partition } from '../../queue/partition.js';
-import { type MessageRef, movedRef, type RecordLocation, withKind } from '../../queue/tables/message_ref.js';
-import { NO_DETAILS } from '../../queue/tables/outcomes.js';
 
 /** If the groups of a message differ, the first of these is its state. One group that has run it is enough. */
 const PRECEDENCE: readonly HolderState[] = ['acknowledged', 'dead_lettered', ...NEVER_RUNS];
@@ -29,8 +28,9 @@ export class Conflict {
 }
 
 /** The message that was sent with a digest in the mode `once`, for as long as it keeps that. */
-export function holderOf({ control, settings }: Partition, digest: Uint8Array, wall_ms: number): Holder | undefined {
-  return control?.once.find(digest, wall_ms - settings.dedup_window_ms);
+export function holderOf(partition: Partition, digest: Uint8Array, wall_ms: number): Holder | undefined {
+  const { settings } = partition;
+  return dedupIdsOf(partition)?.once.find(digest, wall_ms - settings.dedup_window_ms);
 }
 
 /** Whether the `dedup_window_ms` of a holder still runs. */
@@ -52,11 +52,11 @@ export function judgeOnce(partition: Partition, message: SentMessage, wall_ms: n
 }
 
 function stateOf(partition: Partition, id: number): HolderState {
-  const { control, lane_groups } = partition;
-  if (control === null || control.once.isOrphan(id)) return 'unknown';
+  const { sparse, lane_groups } = partition;
+  if (sparse === null || dedupIdsOf(partition)?.once.isOrphan(id)) return 'unknown';
   if (partition.willRun(id)) return 'unfinished';
   if (lane_groups.length === 0)
-    return partition.copiesOf(id).some(({ position }) => control.aborted.has(position)) ? 'aborted' : 'unknown';
+    return partition.copiesOf(id).some(({ position }) => sparse.aborted.has(position)) ? 'aborted' : 'unknown';
   const states = lane_groups.map((group) => stateIn(partition, group, id));
   return PRECEDENCE.find((state) => states.includes(state)) ?? 'unknown';
 }
@@ -72,26 +72,4 @@ function stateIn(partition: Partition, group: LaneGroup, id: number): HolderStat
   // If only a replay was discarded, the message has run.
   const has_run = partition.copiesOf(id).some(({ position }) => group.outcomes.finished_before.has(position));
   return has_run ? 'unknown' : outcome;
-}
-
-/**
- * Stores a follow-up that has a conflict as a dead letter of each group that would have got it. It never enters a backlog,
- * so it blocks no key. The queue must have a group.
- */
-export function storeAsDeadLetter(partition: Partition, ref: MessageRef, reason: RecordLocation): void {
-  partition.shared?.append(ref, []);
-  const takers = partition.lane_groups.filter((group) => group.accepts(ref));
-  if (takers.length === 0) partition.unmatched += 1;
-  for (const group of partition.lane_groups) {
-    if (!takers.includes(group)) {
-      group.outcomes.bulk.skipped.add(ref.position);
-      continue;
-    }
-    const letter = movedRef(ref, partition.newPosition(), ref.time_ms);
-    group.dead.append(withKind(letter, ref.kind_hash));
-    group.reasons.append({ ...letter, lane: 0, kind_hash: 0, ...reason });
-    group.ledger.entered.add(ref);
-    group.ledger.settle(ref, 'dead_lettered');
-    group.outcomes.summarize(ref, 'dead_lettered', NO_DETAILS);
-  }
 }

@@ -3,26 +3,16 @@
  * in this table, and the partition's own codec stays as it is.
  */
 
-import { useRenewals } from '../../features/identities/state/new_keys.js';
-import { useRedriveCounts } from '../../features/identities/state/redrive_counts.js';
+import { ONCE_IDS_SECTION } from '../../features/dedup/state/dedup_ids.js';
+import { IDENTITY_SECTIONS } from '../../features/identities/state/identities.js';
+import { OUTBOX_SECTIONS } from '../../features/outbox/state/feature.js';
 import type { Partition } from '../../queue/partition.js';
 import { LastPurge } from '../../queue/tables/last_purge.js';
 import { useStayingLetters } from '../../queue/tables/staying_letters.js';
 import { useUndoMarks } from '../../queue/tables/undo_marks.js';
 import { decodeSections, SectionReader, SectionWriter, sectionParts } from '../../shared/sections.js';
-
-/** The codec of one section. */
-interface PartitionSection {
-  /**
-   * Whether the partition has any of this state. It must be false below the feature's level, because older releases
-   * refuse a section that they do not know.
-   */
-  isUsed(partition: Partition): boolean;
-  /** Writes the section. The writer starts without capacity. */
-  encode(partition: Partition, writer: SectionWriter): void;
-  /** Completes a partition whose untagged parts have been decoded. Throws LOG_CORRUPT. */
-  decode(partition: Partition, reader: SectionReader): void;
-}
+import type { PartitionSection } from './section.js';
+import { groupSection } from './section.js';
 
 /** The sections by their tags, in the order in which they are decoded. A released tag never changes its layout. */
 const SECTIONS: Readonly<Record<string, PartitionSection>> = {
@@ -36,65 +26,23 @@ const SECTIONS: Readonly<Record<string, PartitionSection>> = {
       partition.first_stable_id = reader.u64();
     },
   },
-  outbox_ids: {
-    isUsed: ({ control }) => (control?.outbox_ids?.rows.count ?? 0) > 0,
-    encode: ({ control }, writer) => control?.outbox_ids?.encode(writer),
-    decode: (partition, reader) => partition.useControl().useOutboxIds().decode(reader),
-  },
-  once_ids: {
-    isUsed: ({ control }) => control !== null && control.once.rows.count > 0,
-    encode: ({ control }, writer) => control?.once.encode(writer),
-    decode: (partition, reader) => partition.useControl().once.decode(reader),
-  },
-  source_verdicts: {
-    isUsed: ({ durable_sources }) => !durable_sources.verdicts.is_empty,
-    encode: ({ durable_sources }, writer) => durable_sources.verdicts.encode(writer),
-    decode: ({ durable_sources }, reader) => durable_sources.verdicts.decode(reader),
-  },
+  outbox_ids: OUTBOX_SECTIONS.outbox_ids,
+  once_ids: ONCE_IDS_SECTION,
+  source_verdicts: OUTBOX_SECTIONS.source_verdicts,
   may_have_run: {
-    isUsed: ({ control }) => control !== null && control.may_have_run.count > 0,
-    encode: ({ control }, writer) => control?.may_have_run.encode(writer),
-    decode: (partition, reader) => partition.useControl().may_have_run.decode(reader),
+    isUsed: ({ sparse }) => sparse !== null && sparse.may_have_run.count > 0,
+    encode: ({ sparse }, writer) => sparse?.may_have_run.encode(writer),
+    decode: (partition, reader) => partition.useSparse().may_have_run.decode(reader),
   },
-  staying_letters: {
-    isUsed: ({ groups }) => [...groups.values()].some(({ staying_letters }) => staying_letters !== null),
-    encode({ groups }, writer) {
-      for (const [group_id, { staying_letters }] of groups) {
-        if (staying_letters === null) continue;
-        writer.reserve(4);
-        staying_letters.encode(writer.u32(group_id));
-      }
-    },
-    decode(partition, reader) {
-      while (reader.left > 0) useStayingLetters(partition.group(reader.u32())).decode(reader);
-    },
-  },
-  undo_marks: {
-    isUsed: ({ groups }) => [...groups.values()].some(({ undo_marks }) => undo_marks?.state_bytes),
-    encode({ groups }, writer) {
-      for (const [group_id, { undo_marks }] of groups) {
-        if (!undo_marks?.state_bytes) continue;
-        writer.reserve(4);
-        undo_marks.encode(writer.u32(group_id));
-      }
-    },
-    decode(partition, reader) {
-      while (reader.left > 0) useUndoMarks(partition.group(reader.u32())).decode(reader);
-    },
-  },
-  renewals: {
-    isUsed: ({ groups }) => [...groups.values()].some(({ renewals }) => renewals?.is_empty === false),
-    encode({ groups }, writer) {
-      for (const { renewals } of groups.values()) {
-        writer.reserve(4);
-        writer.u32(Number(renewals?.is_empty === false));
-        if (renewals?.is_empty === false) renewals.encode(writer);
-      }
-    },
-    decode({ groups }, reader) {
-      for (const group of groups.values()) if (reader.u32() !== 0) useRenewals(group).decode(reader);
-    },
-  },
+  staying_letters: groupSection(
+    ({ staying_letters }) => staying_letters,
+    (group, reader) => useStayingLetters(group).decode(reader),
+  ),
+  undo_marks: groupSection(
+    ({ undo_marks }) => (undo_marks?.state_bytes ? undo_marks : null),
+    (group, reader) => useUndoMarks(group).decode(reader),
+  ),
+  renewals: IDENTITY_SECTIONS.renewals,
   yielding: {
     isUsed: ({ shared }) => shared?.groups.some(({ scheduler }) => scheduler.yielding_count > 0) === true,
     encode({ shared }, writer) {
@@ -104,19 +52,7 @@ const SECTIONS: Readonly<Record<string, PartitionSection>> = {
       for (const { scheduler } of shared?.groups ?? []) scheduler.decodeYielding(reader);
     },
   },
-  redrive_counts: {
-    isUsed: ({ groups }) => [...groups.values()].some(({ redrive_counts }) => redrive_counts?.count),
-    encode({ groups }, writer) {
-      for (const [group_id, { redrive_counts }] of groups) {
-        if (!redrive_counts?.count) continue;
-        writer.reserve(4);
-        redrive_counts.encode(writer.u32(group_id));
-      }
-    },
-    decode(partition, reader) {
-      while (reader.left > 0) useRedriveCounts(partition.group(reader.u32())).decode(reader);
-    },
-  },
+  redrive_counts: IDENTITY_SECTIONS.redrive_counts,
   finished_before: {
     isUsed: ({ shared }) => shared?.groups.some(({ outcomes }) => outcomes.finished_before.count > 0) === true,
     encode({ shared }, writer) {
@@ -126,19 +62,10 @@ const SECTIONS: Readonly<Record<string, PartitionSection>> = {
       for (const { outcomes } of shared?.groups ?? []) outcomes.finished_before.decode(reader);
     },
   },
-  not_kept: {
-    isUsed: ({ lane_groups }) => lane_groups.some(({ outcomes }) => outcomes.not_kept.count > 0),
-    encode({ lane_groups }, writer) {
-      for (const { entry, outcomes } of lane_groups) {
-        if (outcomes.not_kept.count === 0) continue;
-        writer.reserve(4);
-        outcomes.not_kept.encode(writer.u32(entry.group_id));
-      }
-    },
-    decode(partition, reader) {
-      while (reader.left > 0) partition.laneGroup(reader.u32()).outcomes.not_kept.decode(reader);
-    },
-  },
+  not_kept: groupSection(
+    ({ outcomes }) => outcomes.not_kept.count > 0 && outcomes.not_kept,
+    ({ outcomes }, reader) => outcomes.not_kept.decode(reader),
+  ),
   last_group_deletion: {
     isUsed: ({ last_group_deletion }) => last_group_deletion > 0,
     encode({ last_group_deletion }, writer) {
@@ -160,42 +87,26 @@ const SECTIONS: Readonly<Record<string, PartitionSection>> = {
       partition.history_cut &&= { ...partition.history_cut, ready_ms };
     },
   },
-  last_purges: {
-    isUsed: ({ lane_groups }) => lane_groups.some(({ last_purge }) => last_purge !== null),
-    encode({ lane_groups }, writer) {
-      for (const { entry, last_purge } of lane_groups) {
-        if (last_purge === null) continue;
-        writer.reserve(4);
-        last_purge.encode(writer.u32(entry.group_id));
-      }
+  last_purges: groupSection(
+    ({ last_purge }) => last_purge,
+    (group, reader) => {
+      group.last_purge = LastPurge.decode(reader);
     },
-    decode(partition, reader) {
-      while (reader.left > 0) partition.laneGroup(reader.u32()).last_purge = LastPurge.decode(reader);
-    },
-  },
+  ),
   purged_due_times: {
-    isUsed: ({ control }) => control !== null && control.purged_delays.due_times.count > 0,
-    encode: ({ control }, writer) => control?.purged_delays.due_times.encode(writer),
-    decode: (partition, reader) => partition.useControl().purged_delays.due_times.decode(reader),
+    isUsed: ({ sparse }) => sparse !== null && sparse.purged_delays.due_times.count > 0,
+    encode: ({ sparse }, writer) => sparse?.purged_delays.due_times.encode(writer),
+    decode: (partition, reader) => partition.useSparse().purged_delays.due_times.decode(reader),
   },
   implied_keys: {
-    isUsed: ({ control }) => control !== null && control.implied_keys.count > 0,
-    encode: ({ control }, writer) => control?.implied_keys.encode(writer),
-    decode: (partition, reader) => partition.useControl().implied_keys.decode(reader),
+    isUsed: ({ sparse }) => sparse !== null && sparse.implied_keys.count > 0,
+    encode: ({ sparse }, writer) => sparse?.implied_keys.encode(writer),
+    decode: (partition, reader) => partition.useSparse().implied_keys.decode(reader),
   },
-  lifted_blocks: {
-    isUsed: ({ lane_groups }) => lane_groups.some(({ redrives }) => redrives.lifted !== null),
-    encode({ lane_groups }, writer) {
-      for (const { entry, redrives } of lane_groups) {
-        if (redrives.lifted === null) continue;
-        writer.reserve(4);
-        redrives.lifted.encode(writer.u32(entry.group_id));
-      }
-    },
-    decode(partition, reader) {
-      while (reader.left > 0) partition.laneGroup(reader.u32()).redrives.decodeLifted(reader);
-    },
-  },
+  lifted_blocks: groupSection(
+    ({ redrives }) => redrives.lifted,
+    ({ redrives }, reader) => redrives.decodeLifted(reader),
+  ),
 };
 
 /** Whether a partition uses any section. */

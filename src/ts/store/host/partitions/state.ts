@@ -12,12 +12,13 @@ import { withStableKeys } from '../../../protocol/queues/settings.js';
 import { Placements } from '../../cluster/moves/state/placements.js';
 import type { Times } from '../../queue/command.js';
 import { type StateLimits, stateLimits } from '../../queue/limits.js';
-import { Partition } from '../../queue/partition.js';
+import type { Partition } from '../../queue/partition.js';
 import { InstanceBudget } from '../../queue/step_budget.js';
 import { hasFeature } from '../../queue/stored_levels.js';
 import { GroupSequences } from '../../shared/producer_sequences.js';
 import { SectionReader, SectionWriter } from '../../shared/sections.js';
-import type { SendState } from './append.js';
+import type { SendState } from './command_call.js';
+import { createPartition, decodePartition, encodePartition } from './format.js';
 import { logUseOf } from './log_use.js';
 
 const NO_PARTITIONS: readonly Partition[] = [];
@@ -129,7 +130,7 @@ export class GroupPartitions implements Times, SendState {
       if (queue.version > existing.queue.version) this.#configure(existing, queue);
       return;
     }
-    const partition = new Partition(queue_id, config, this.has_lanes);
+    const partition = createPartition(queue_id, config, this.has_lanes);
     if (queue.groups.every(({ starts_at_latest }) => starts_at_latest)) partition.copied_after = last_cursor;
     partition.copied_through = partition.copied_after;
     this.add(partition);
@@ -215,7 +216,7 @@ export class GroupPartitions implements Times, SendState {
     writer.u32(this.#closed.size);
     for (const queue_uid of this.#closed) writer.u32(queue_uid);
     writer.u32(this.count);
-    for (const partition of this.values()) partition.encode(writer);
+    for (const partition of this.values()) encodePartition(partition, writer);
     return writer.parts();
   }
 
@@ -231,7 +232,7 @@ export class GroupPartitions implements Times, SendState {
     state.cluster_id = reader.u64();
     state.sequences = GroupSequences.decode(reader.sized());
     for (let left = reader.u32(); left > 0; left -= 1) state.#closed.add(reader.u32());
-    for (let left = reader.u32(); left > 0; left -= 1) state.add(Partition.decode(reader, has_lanes));
+    for (let left = reader.u32(); left > 0; left -= 1) state.add(decodePartition(reader, has_lanes));
     reader.end();
     return state;
   }

@@ -1,8 +1,10 @@
 /** The work that the passing of time causes in a partition, and the master's tests for whether any is due. */
 
 import type { TickCommand } from '../../../protocol/messages.js';
+import { dedupIdsOf } from '../../features/dedup/state/dedup_ids.js';
 import { expireWithoutGroups, hasOldHistory, trimHistory } from '../../features/history/state/history.js';
 import { lowerFutureTimes } from '../../features/time/state/future_times.js';
+import { workflowsOf } from '../../features/workflows/state/slot.js';
 import type { CommandContext, Times } from '../../queue/command.js';
 import type { Partition } from '../../queue/partition.js';
 import { endDueTimers } from '../../queue/settle.js';
@@ -24,7 +26,7 @@ export function tick(partition: Partition, command: TickCommand, now: CommandCon
   partition.releaseDue(now);
   if (hasFeature(now.level, 'time_resets')) lowerFutureTimes(partition, now.wall_ms, now.steps());
   partition.dedup.expire(now.wall_ms - settings.dedup_window_ms, now.steps());
-  partition.control?.once.expire(now.wall_ms - settings.dedup_window_ms, now.steps());
+  dedupIdsOf(partition)?.once.expire(now.wall_ms - settings.dedup_window_ms, now.steps());
   for (const group of groups.values()) {
     endDueTimers(group, now);
     const count = settings.retention_ms === 0 ? 0 : group.expire(expired_through_ms, now.steps());
@@ -32,8 +34,9 @@ export function tick(partition: Partition, command: TickCommand, now: CommandCon
   }
   for (const { redrives } of partition.lane_groups) if (redrives.hasOutdatedLifts(now.wall_ms)) redrives.forgetLifted();
   shared?.catchUp(now.steps());
-  if (hasFeature(now.level, 'wall_clock_waits') && hasUnconvertedWaits(partition)) partition.control?.startSweep();
-  partition.control?.sweep(now.steps());
+  if (hasFeature(now.level, 'wall_clock_waits') && hasUnconvertedWaits(partition)) partition.sparse?.startSweep();
+  workflowsOf(partition)?.journals.sweep(now.steps());
+  partition.sparse?.sweep(now.steps());
   trimHistory(partition, command.history_bytes_max, now.wall_ms, now.steps(), command.history_limit);
   if (groups.size === 0) {
     const count = expireWithoutGroups(partition, expired_through_ms, now.steps());
@@ -43,15 +46,22 @@ export function tick(partition: Partition, command: TickCommand, now: CommandCon
 }
 
 /** Whether a partition has waits from below feature level 5, and no sweep is running that would convert them. */
-export function hasUnconvertedWaits({ control, shared }: Partition): boolean {
-  if (!control?.workflows || control.is_behind) return false;
-  return shared?.groups.some(({ unsettled }) => unsettled.suspended_backoff_count > 0) === true;
+export function hasUnconvertedWaits(partition: Partition): boolean {
+  if (workflowsOf(partition) === null || isSweeping(partition)) return false;
+  return partition.lane_groups.some(({ unsettled }) => unsettled.suspended_backoff_count > 0);
+}
+
+/** Whether ticks have yet to remove the rows of messages that have left in bulk. */
+export function isSweeping(partition: Partition): boolean {
+  const { sparse } = partition;
+  return sparse !== null && (sparse.is_behind || workflowsOf(partition)?.journals.is_behind === true);
 }
 
 /** The time until a partition needs a tick for a lease, a backoff, a wait, a delay, a hold or a tenant's rate, or Infinity. */
-export function timeToNextTimer({ delayed, groups, shared, control }: Partition, now: Times): number {
+export function timeToNextTimer(partition: Partition, now: Times): number {
+  const { delayed, groups, shared } = partition;
   const { clock_ms, wall_ms } = now;
-  if (shared?.is_behind === true || control?.is_behind === true) return 0;
+  if (shared?.is_behind === true || isSweeping(partition)) return 0;
   let wait_ms = delayed.next_due_ms - wall_ms;
   for (const group of groups.values()) {
     wait_ms = Math.min(wait_ms, group.next_due_ms - clock_ms);
@@ -63,8 +73,11 @@ export function timeToNextTimer({ delayed, groups, shared, control }: Partition,
 
 /** Whether a partition has messages, history or `dedup_id`s that have outlived their settings, or too many idle tenants. */
 export function hasExpiredData(partition: Partition, now: Times): boolean {
-  const { settings, messages, groups, dedup, shared, control } = partition;
-  const oldest_id_ms = Math.min(dedup.oldest_ms, control?.once.oldest_orphan_ms ?? Number.POSITIVE_INFINITY);
+  const { settings, messages, groups, dedup, shared } = partition;
+  const oldest_id_ms = Math.min(
+    dedup.oldest_ms,
+    dedupIdsOf(partition)?.once.oldest_orphan_ms ?? Number.POSITIVE_INFINITY,
+  );
   if (oldest_id_ms <= now.wall_ms - settings.dedup_window_ms) return true;
   if (shared?.groups.some(({ scheduler }) => scheduler.hasTooManyIdle(now.clock_ms)) === true) return true;
   if (partition.lane_groups.some(({ redrives }) => redrives.hasOutdatedLifts(now.wall_ms))) return true;

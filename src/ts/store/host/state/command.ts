@@ -26,7 +26,7 @@ import { AUDIT_KIND } from '../../numbered/reconciliation/command.js';
 import type { DeliveryMark } from '../../numbered/reconciliation/consumer_ledger.js';
 import { decodeMark, encodeMark, MARK_BYTES } from '../../numbered/reconciliation/mark_bytes.js';
 import { REPLAY_KIND } from '../../numbered/replay/command.js';
-import { PARTITION_KIND } from '../../queue/command.js';
+import { PARTITION_KIND } from '../partitions/command_format.js';
 import type { CommandFormat, CommandHandler } from './feature.js';
 import { FEATURES, type FeatureCommand } from './features.js';
 import { MEMBER_LIST_KIND } from './member_list.js';

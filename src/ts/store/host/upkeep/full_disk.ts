@@ -6,8 +6,12 @@ import { decode, encode, type Init, type PartitionCommand, type Settlement } fro
 import { SettleAction } from '../../../protocol/queues/methods.js';
 import { FullDiskAllowance, fullDiskError, helpsToDrain } from '../../cluster/catalog/master/allowance.js';
 import { SuspendedError } from '../../cluster/moves/state/placements.js';
+import { waitingSendsOf } from '../../features/forwarding/state/waiting_sends.js';
 import { historyBytes } from '../../features/history/state/history.js';
+import { durableSourcesOf } from '../../features/outbox/state/feature.js';
+import { schedulesOf } from '../../features/schedules/state/state.js';
 import { endsWait } from '../../features/workflows/state/signals.js';
+import { workflowsOf } from '../../features/workflows/state/slot.js';
 import type { LeaseGroup } from '../../queue/lease_group.js';
 import type { Partition } from '../../queue/partition.js';
 import { awaitsLateAck, isAcknowledgeable } from '../../queue/settle.js';
@@ -83,7 +87,7 @@ const RULES: Rules = {
   drop_children: () => 'paced',
   children_ended: () => 'paced',
   notices_sent({ target, through }, { partition }) {
-    const oldest = target && partition().control?.workflows?.children.from(target)?.notices.refs.first;
+    const oldest = target && workflowsOf(partition())?.children.from(target)?.notices.refs.first;
     return oldest !== undefined && oldest.position <= through ? 'always' : { result: 0 };
   },
   // A partition must be able to leave a full store. Only the steps that bring one need space.
@@ -94,10 +98,10 @@ const RULES: Rules = {
     return is_suspended && ['thaw', 'drop', 'activate', 'discard', 'confirm'].includes(step) ? 'always' : 'carry';
   },
   forwarded({ target, through }, { partition }) {
-    const oldest = target && partition().waiting_sends.to(target)?.refs.first;
+    const oldest = target && waitingSendsOf(partition()).to(target)?.refs.first;
     return oldest !== undefined && oldest.position <= through ? 'always' : { result: 0 };
   },
-  delete_source: (id, { partition }) => (partition().durable_sources.sequences.has(id) ? 'always' : { result: 0 }),
+  delete_source: (id, { partition }) => (durableSourcesOf(partition()).sequences.has(id) ? 'always' : { result: 0 }),
   forget_source: ({ id }, subject) => RULES.delete_source(id, subject),
   install({ queue }, { state, command }) {
     if (state.isClosed(command.queue_uid)) return { result: null };
@@ -145,9 +149,9 @@ const RULES: Rules = {
     const may_spare = !is_forced && group().undo_marks?.open.ids.count;
     return has_older && !may_spare ? 'always' : 'paced';
   },
-  drop_sends: (_, { partition }) => (partition().waiting_sends.count === 0 ? { result: 0 } : 'paced'),
+  drop_sends: (_, { partition }) => (waitingSendsOf(partition()).count === 0 ? { result: 0 } : 'paced'),
   returns: ({ sent_before }) => (sent_before > 0 ? 'always' : 'change'),
-  schedule: ({ name, remove }, { partition }) => (remove && partition().schedules?.get(name) ? 'always' : 'change'),
+  schedule: ({ name, remove }, { partition }) => (remove && schedulesOf(partition())?.get(name) ? 'always' : 'change'),
 };
 
 /** What an operation has written in a group since the group last removed a message. */

@@ -21,7 +21,7 @@ import type { SharedBacklog } from './shared_backlog.js';
 const NONE = Number.POSITIVE_INFINITY;
 
 /** What the backlog reads of its group. The group may replace each of these fields. */
-type Group = Readonly<Pick<LeaseGroup, 'unsettled' | 'filter' | 'control'>>;
+type Group = Readonly<Pick<LeaseGroup, 'unsettled' | 'filter' | 'sparse'>>;
 
 /** The messages of a group that wait for their first lease. It keeps the scheduler in step with them. */
 export class Backlog {
@@ -30,12 +30,12 @@ export class Backlog {
   #sum = new MessageSum();
   /** The messages from this position on are unscheduled. */
   #unscheduled_from = NONE;
-  readonly #source: Pick<MessageSource, 'control'>;
+  readonly #source: Pick<MessageSource, 'sparse'>;
   readonly #group: Group;
   readonly #shared: SharedBacklog;
   readonly #scheduler: Scheduler;
 
-  constructor(source: Pick<MessageSource, 'control'>, group: Group, shared: SharedBacklog, scheduler: Scheduler) {
+  constructor(source: Pick<MessageSource, 'sparse'>, group: Group, shared: SharedBacklog, scheduler: Scheduler) {
     this.#source = source;
     this.#group = group;
     this.#shared = shared;
@@ -215,7 +215,7 @@ export class Backlog {
   #isGap(position: number): boolean {
     return (
       this.#shared.redriven.has(position) ||
-      Boolean(this.#group.control?.gaps.has(position) || this.#source.control?.replaced.has(position))
+      Boolean(this.#group.sparse?.gaps.has(position) || this.#source.sparse?.replaced.has(position))
     );
   }
 

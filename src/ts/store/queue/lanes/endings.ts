@@ -6,8 +6,6 @@
  * message leaves the partition's table.
  */
 
-import { freeRenewal } from '../../features/identities/state/new_keys.js';
-import { freeRedriveCount } from '../../features/identities/state/redrive_counts.js';
 import type { SectionReader } from '../../shared/sections.js';
 import type { PositionSet } from '../collections/position_set.js';
 import type { LeaseGroup, MessageSource } from '../lease_group.js';
@@ -28,7 +26,7 @@ const RECORD_COST = 0.05;
 
 /** What the endings use of their group. */
 type Group = LeaseGroup &
-  Pick<LaneGroup, 'waiting' | 'taken' | 'outcomes' | 'last_purge' | 'hasYetToSettle' | 'timedControl' | 'onSettled'>;
+  Pick<LaneGroup, 'waiting' | 'taken' | 'outcomes' | 'last_purge' | 'hasYetToSettle' | 'timedSparse' | 'onSettled'>;
 
 /** The outcomes and the times with which the messages of one group have ended. */
 export class Endings {
@@ -62,11 +60,11 @@ export class Endings {
     shared.release(ref);
     // Another delivery of the same message takes the place of a superseded one, and will have the outcome.
     if (outcome === 'superseded') return;
-    // A workflow's own reference has the time at which it last woke, but the history goes by that of the table.
-    this.recordTime(group.workflows === null ? ref : shared.at(ref.position));
-    if (outcome === 'acknowledged') group.control?.dropAbort(ref.id);
+    // A suspended message's own reference has the time at which it last woke, but the history goes by that of the table.
+    this.recordTime(this.#source.sparse?.keeps_progress ? shared.at(ref.position) : ref);
+    if (outcome === 'acknowledged') group.aborts?.drop(ref.id);
     if (outcome === 'acknowledged' || outcome === 'dead_lettered') {
-      group.timedControl()?.finished(ref.id);
+      group.timedSparse()?.finished(ref.id);
       if (is_redriven && hasFeature(this.#source.level, 'replay_of_redriven')) this.clearBulkOfOriginal(ref);
     }
     if (outcome === 'acknowledged') outcomes.acknowledge(ref, result, is_redriven);
@@ -74,7 +72,8 @@ export class Endings {
     else if (!shared.isDuplicate(ref.position, this.#source.level))
       outcomes.bulk[outcome === 'expired' ? 'expired' : 'purged'].add(ref.position);
     else if (outcome === 'expired') outcomes.summarize(ref, outcome, NO_DETAILS);
-    group.workflows?.ended(group, ref.id, outcome === 'discarded' ? 'purged' : outcome, result);
+    const ending = outcome === 'discarded' ? 'purged' : outcome;
+    for (const feature of group.features.hooks) feature.ended?.(group, ref.id, ending, result);
     group.onSettled?.(ref.id);
   }
 
@@ -105,7 +104,7 @@ export class Endings {
     const group = this.#group;
     this.recordTimesLater(positions);
     group.outcomes.bulk.purged.addAll(positions.deleteAll(this.#shared.duplicates(this.#source.level)));
-    if (group.workflows !== null) this.#source.control?.startSweep();
+    if (this.#source.sparse?.keeps_progress) this.#source.sparse.startSweep();
     group.onSettled?.(0);
   }
 
@@ -148,7 +147,7 @@ export class Endings {
    * for its end, so a queue whose workers keep up stores nothing.
    */
   recordTime({ id, position, time_ms }: MessageRef): void {
-    this.#source.control?.ended(id);
+    for (const feature of this.#source.features.hooks) feature.endRecorded?.(id);
     if (!this.#keeps_log) return;
     const { messages, wall_ms } = this.#source;
     const is_exact = this.#group.settings.keep_results;
@@ -191,9 +190,6 @@ export class Endings {
     outcomes.not_kept.delete(position);
     this.#log?.forget(position);
     group.filter?.unexamined.delete(position);
-    group.renewals?.removed(position);
-    freeRenewal(source, group, id);
-    freeRedriveCount(source, group, id);
     if (!outcomes.has_rows || group.unsettled.get(id) !== undefined) return 0;
     // While the table still has the original message, its status must show how the redriven copy ended.
     if (is_redriven && source.messages.firstWithId(id, position) !== undefined) return 0;

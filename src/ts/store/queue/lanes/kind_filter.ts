@@ -25,7 +25,7 @@ import { KeyChains } from './key_chains.js';
 import { PagedLinks } from './paged_links.js';
 
 /** What the filter reads of its partition and of its group. */
-type Source = Pick<MessageSource, 'queue' | 'first_hashed_id' | 'delayed' | 'control'>;
+type Source = Pick<MessageSource, 'queue' | 'first_hashed_id' | 'delayed' | 'sparse'>;
 type Group = Pick<LeaseGroup, 'entry' | 'getsDelayed'>;
 
 /** Decides by their kinds which messages enter one lease group. */
@@ -107,10 +107,10 @@ export class KindFilter {
 
   /** Scans the partition's delayed messages, and returns the positions of those that `delayed_count` counts. */
   findDelayed(): PositionSet {
-    const { delayed, control } = this.#source;
+    const { delayed, sparse } = this.#source;
     const positions = delayed.table.positionsByKind((kind_hash, id) => this.#passes(kind_hash, id));
     // A delayed message that this group has purged stays in the partition while another group needs it.
-    const purged = control?.purged_delays.of(this.#group.entry.group_id);
+    const purged = sparse?.purged_delays.of(this.#group.entry.group_id);
     return purged === undefined ? positions : positions.deleteAll(purged);
   }
 

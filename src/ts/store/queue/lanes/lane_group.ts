@@ -25,7 +25,7 @@
  *
  * A message that the filter skips never enters, and counts as ended. A replay covers a dead message like an ended one.
  * The object `filter` stays after the setting `kinds` is removed, and then accepts everything (kind_filter.ts).
- * An aborted message that is in flight keeps its lease, and stays taken until that ends (../control/group_control.ts).
+ * An aborted message that is in flight keeps its lease, and stays taken until that ends (../aborts.ts).
  *
  * This class implements `LeaseGroup`, and passes each job to one of its parts:
  *
@@ -46,12 +46,12 @@
 import type { GroupEntry, QueueSettings } from '../../../protocol/messages.js';
 import { blocksKeys } from '../../../protocol/queues/strict_order.js';
 import type { SectionReader, SectionWriter } from '../../shared/sections.js';
-import type { GroupControl } from '../aborts.js';
 import { PositionSet } from '../collections/position_set.js';
 import type { CommandContext } from '../command.js';
 import type { LeaseReply } from '../grant.js';
 import { LeaseGroup, type MessageSource } from '../lease_group.js';
 import { RECONCILED_READS_MAX } from '../limits.js';
+import type { SparseGroupState } from '../sparse_state.js';
 import type { StepBudget } from '../step_budget.js';
 import { hasFeature } from '../stored_levels.js';
 import type { Delivery } from '../tables/delivery.js';
@@ -61,7 +61,7 @@ import type { Outcome } from '../tables/ledger.js';
 import { type MessageRef, type MessageRun, MessageSum } from '../tables/message_ref.js';
 import { type Relocatable, TableId } from '../tables/message_table.js';
 import { type Details, NO_DETAILS, Outcomes } from '../tables/outcomes.js';
-import { removablePositions } from '../tables/sparing.js';
+import { removablePositions } from '../tables/undo_marks.js';
 import { Unsettled } from '../tables/unsettled.js';
 import { Backlog } from './backlog.js';
 import { Endings } from './endings.js';
@@ -127,8 +127,6 @@ export class LaneGroup extends LeaseGroup {
       this.scheduler.state_bytes +
       this.outcomes.state_bytes +
       (this.ends?.state_bytes ?? 0) +
-      (this.renewals?.state_bytes ?? 0) +
-      (this.redrive_counts?.state_bytes ?? 0) +
       (this.last_purge?.earlier.bytes ?? 0) +
       (this.undo_marks?.state_bytes ?? 0) +
       (this.staying_letters?.state_bytes ?? 0) +
@@ -178,9 +176,9 @@ export class LaneGroup extends LeaseGroup {
     return this.source.allows_runs && !this.settings.keep_results && !this.is_behind;
   }
 
-  /** Returns `control`, and creates it if the group `keeps_times`. */
-  timedControl(): GroupControl | null {
-    return this.keeps_times ? this.source.useControl().of(this) : this.control;
+  /** Returns `sparse`, and creates it if the group `keeps_times`. */
+  timedSparse(): SparseGroupState | null {
+    return this.keeps_times ? this.source.useSparse().of(this) : this.sparse;
   }
 
   settledBefore(): number {
@@ -326,7 +324,7 @@ export class LaneGroup extends LeaseGroup {
       this.endings.finish(ref, outcome, NO_DETAILS);
     }
     // A message that was both redriven and replayed has another copy in the backlog. After an abort, that copy ends too.
-    if (delivery !== undefined && this.hasRedrivenCopy(ref.id)) this.control?.endIfAborted(ref.id);
+    if (delivery !== undefined && this.hasRedrivenCopy(ref.id)) this.aborts?.endIfAborted(ref.id);
   }
 
   /**
@@ -351,7 +349,7 @@ export class LaneGroup extends LeaseGroup {
       const ref = this.#oldest(removable);
       if (ref === undefined || ref.time_ms > through_ms || !steps.take()) return count;
       // An earlier message of its key may stay.
-      if (removable?.delete(ref.position)) this.source.useControl().of(this).gaps.add(ref.position);
+      if (removable?.delete(ref.position)) this.source.useSparse().of(this).gaps.add(ref.position);
       this.discard(ref, 'expired');
     }
   }
@@ -389,8 +387,8 @@ export class LaneGroup extends LeaseGroup {
     this.replay.startGroup(at_latest);
   }
 
-  rewind(position: number, only_skipped = false, renewal = 0): number {
-    return this.replay.rewind(position, only_skipped, renewal);
+  rewind(position: number, only_skipped = false, renews = false): number {
+    return this.replay.rewind(position, only_skipped, renews);
   }
 
   /** If the dead letter blocks its key, a redrive returns it to its old place, and a drop frees the key. */
@@ -441,7 +439,7 @@ export class LaneGroup extends LeaseGroup {
       // `catchUp` fills while it schedules the backlog again. The group is behind until then.
       this.replay.unscheduleAll();
     }
-    if (this.filter?.configure(this.entry.kinds)) this.control?.recountDelayed();
+    if (this.filter?.configure(this.entry.kinds)) this.aborts?.recountDelayed();
   }
 
   // The log and snapshots.
@@ -450,10 +448,10 @@ export class LaneGroup extends LeaseGroup {
   override *tables(): Generator<[table: number, refs: Relocatable]> {
     yield* super.tables();
     yield* this.outcomes.tables();
-    if (this.control !== null) yield [TableId.ABORTS, this.control.aborts.refs];
+    if (this.aborts !== null) yield [TableId.ABORTS, this.aborts.rows.refs];
   }
 
-  /** Writes the state of feature level 3. ../partition_parts.ts writes the ends, the holds and the filter. */
+  /** Writes the state of feature level 3. ../../host/partitions/format.ts writes the ends, the holds and the filter. */
   encode(writer: SectionWriter): void {
     this.#backlog.encodeProgress(writer);
     this.scheduler.encode(writer);

@@ -1,6 +1,6 @@
 /**
  * Selects the messages of a replay with `only_purged`, which reverses purges. Unlike other replays, it clears no journal, so a
- * workflow continues where the purge has stopped it. A message that was not due returns to its delay (../control/purged_delays.ts).
+ * workflow continues where the purge has stopped it. A message that was not due returns to its delay (../purged_delays.ts).
  */
 
 import { PositionSet } from '../collections/position_set.js';
@@ -11,7 +11,7 @@ import type { LaneGroup } from './lane_group.js';
 import type { SharedBacklog } from './shared_backlog.js';
 
 /** What the functions for purged copies use of a group. */
-type PurgedGroup = Pick<LaneGroup, 'waiting' | 'taken' | 'outcomes' | 'control' | 'last_purge'>;
+type PurgedGroup = Pick<LaneGroup, 'waiting' | 'taken' | 'outcomes' | 'isAborted' | 'last_purge'>;
 
 /**
  * The positions from `first` on that the replay examines. A purge marks no redriven copy, so they include all of those
@@ -43,7 +43,7 @@ export function isPurgedCopy(source: MessageSource, group: PurgedGroup, { id, po
 export function passPurgeToOriginal(source: MessageSource, group: PurgedGroup, copy: MessageRef): void {
   if (!hasFeature(source.level, 'exact_replays_of_copies') || !isPurgedCopy(source, group, copy)) return;
   const original = source.messages.firstWithId(copy.id, copy.position);
-  if (original === undefined || group.control?.isAborted(copy.id)) return;
+  if (original === undefined || group.isAborted(copy.id)) return;
   group.outcomes.bulk.purged.add(original.position);
   if (group.last_purge?.earlier.delete(copy.position)) group.last_purge.earlier.add(original.position);
 }

@@ -9,7 +9,6 @@
 
 import { assert } from '../../../errors.js';
 import { blocksKeys } from '../../../protocol/queues/strict_order.js';
-import { AbortState } from '../../features/workflows/state/aborts.js';
 import type { SectionReader } from '../../shared/sections.js';
 import { PositionSet } from '../collections/position_set.js';
 import type { MessageSource } from '../lease_group.js';
@@ -203,13 +202,14 @@ export class Redrives {
     // An abort normally outlasts the redrive. Below that feature level, only an abort that the handler has caught does:
     // the journal has its error, so the handler will run its clean-up again.
     const keeps_abort = hasFeature(this.#source.level, 'lasting_aborts');
-    const is_caught = group.workflows?.aborts.stateOf(group, ref.id) === AbortState.caught;
-    if (!keeps_abort && !is_caught && group.unsettled.get(ref.id) === undefined) group.control?.dropAbort(ref.id);
+    const is_caught = group.caughtAbortOf(ref.id) === 'caught';
+    if (!keeps_abort && !is_caught && group.unsettled.get(ref.id) === undefined) group.aborts?.drop(ref.id);
     group.outcomes.summarize(ref, 'open', NO_DETAILS);
-    group.workflows?.redriven(group, ref.id);
+    for (const feature of group.features.hooks) feature.returning?.(group, ref.id);
     enter();
-    this.#source.control?.redriven(ref);
-    group.workflows?.countHistory(ref.id);
-    if (keeps_abort) group.control?.resumeAbort(ref.id);
+    this.#source.sparse?.redriven(ref);
+    this.#source.reopened(ref.id);
+    for (const feature of group.features.hooks) feature.redriven?.(group, ref.id);
+    if (keeps_abort) group.aborts?.resume(ref.id);
   }
 }

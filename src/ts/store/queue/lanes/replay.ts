@@ -16,8 +16,6 @@
  */
 
 import { assert } from '../../../errors.js';
-import { planRenewal } from '../../features/identities/state/new_keys.js';
-import { prepareReplayed, resetJournal } from '../../features/replays/state/replayed.js';
 import { PositionSet } from '../collections/position_set.js';
 import type { MessageSource } from '../lease_group.js';
 import { EXAMINE_COST, SCHEDULE_COST, SEARCH_COST, StepBudget } from '../step_budget.js';
@@ -52,53 +50,56 @@ export class Replay {
   startGroup(at_latest: boolean): void {
     const group = this.#group;
     const { skipped } = group.outcomes.bulk;
-    const { control } = this.#source;
+    const { sparse } = this.#source;
     // A message that was aborted for all groups must not run in a later group either.
-    if (control !== null && control.aborted.count > 0) {
-      const { aborted, gaps } = control.of(group);
-      for (const set of [aborted, gaps, skipped]) set.addAll(control.aborted);
+    if (sparse !== null && sparse.aborted.count > 0) {
+      const { aborted, gaps } = sparse.of(group);
+      for (const set of [aborted, gaps, skipped]) set.addAll(sparse.aborted);
     }
     // With a filter, each message counts as skipped until it has passed.
     if (at_latest || group.filter !== null) skipped.addAll(this.#replayable(0));
-    if (!at_latest) this.rewind(0, false, 0);
+    if (!at_latest) this.rewind(0, false, false);
     // Unlike other replays, this one covers no message that the group has finished.
     group.outcomes.finished_before.clear();
   }
 
   /** The messages that a replay from a position adds to the backlog, if they pass the filter. */
-  positionsFrom(position: number, only_skipped: boolean, renewal = 0): PositionSet {
+  positionsFrom(position: number, only_skipped: boolean, renews = false): PositionSet {
     const positions = this.#replayable(position).deleteAll(this.#backlog.positions);
-    positions.deleteAll(this.leftOutFrom(position, only_skipped, renewal));
+    positions.deleteAll(this.leftOutFrom(position, only_skipped, renews));
     const { skipped } = this.#group.outcomes.bulk;
     return only_skipped ? positions.intersection(skipped) : positions;
   }
 
+  /** The messages that a replay makes start from their beginning. With new keys, those in the backlog do so too. */
+  restartedFrom(position: number, only_skipped: boolean, renews: boolean): PositionSet {
+    return renews && !only_skipped ? this.#replayable(position) : this.positionsFrom(position, only_skipped, renews);
+  }
+
   /** The workflows that a replay leaves out, because a provider would skip the actions that their undos have reversed. */
-  leftOutFrom(position: number, only_skipped: boolean, renewal: number): PositionSet {
+  leftOutFrom(position: number, only_skipped: boolean, renews: boolean): PositionSet {
     const marked = this.#group.undo_marks?.blocking_replay.positions;
-    if (!marked?.count || only_skipped || renewal !== 0) return new PositionSet();
+    if (!marked?.count || only_skipped || renews) return new PositionSet();
     return marked.intersection(this.#replayable(position));
   }
 
   /**
    * Starts a replay from a position, and returns the number of messages that it has added to the backlog. That is 0 for
-   * a group with a filter, where `catchUp` adds them. Unless `renewal` is 0, the messages get new keys.
+   * a group with a filter, where `catchUp` adds them. `renews` means that the messages get new idempotency keys.
    */
-  rewind(position: number, only_skipped: boolean, renewal: number): number {
+  rewind(position: number, only_skipped: boolean, renews: boolean): number {
     const group = this.#group;
-    const replayed = this.positionsFrom(position, only_skipped, renewal);
-    // New keys are also for the messages that are in the backlog already, as after a replay that lacked the option.
-    const restarted = renewal === 0 || only_skipped ? replayed : this.#replayable(position);
+    const replayed = this.positionsFrom(position, only_skipped, renews);
+    const restarted = this.restartedFrom(position, only_skipped, renews);
     if (restarted.count === 0) return 0;
-    planRenewal(group, restarted, renewal);
     if (!only_skipped) group.redrives.reblockFrom(position);
     // The queue may get `stable_keys` later.
     if (hasFeature(this.#source.level, 'replay_of_purged')) this.#noteFinished(replayed);
-    const left_out = this.leftOutFrom(position, only_skipped, renewal);
-    if (left_out.count > 0) this.#source.useControl().of(group).gaps.addAll(left_out);
+    const left_out = this.leftOutFrom(position, only_skipped, renews);
+    if (left_out.count > 0) this.#source.useSparse().of(group).gaps.addAll(left_out);
     // Finished messages may lie between the skipped ones and the backlog, so the group needs its own chains.
     if (only_skipped) group.filter ??= new KindFilter(this.#source, group);
-    if (group.workflows !== null) this.#source.control?.of(group).replayed.addAll(restarted);
+    if (this.#source.sparse?.keeps_progress) this.#source.sparse.of(group).replayed.addAll(restarted);
     if (group.filter !== null) {
       group.filter.unexamined.addAll(replayed);
       this.unscheduleAll();
@@ -122,7 +123,7 @@ export class Replay {
   /** Starts a replay with `only_purged` from a position. The messages at the positions `staying` remain purged. */
   rewindPurged(first: number, staying = new PositionSet()): void {
     const group = this.#group;
-    this.#source.control?.purged_delays.restoreAll(group, staying);
+    this.#source.sparse?.purged_delays.restoreAll(group, staying);
     group.redrives.reblockFrom(first, staying);
     const positions = this.purgedFrom(first).deleteAll(staying);
     if (positions.count === 0) return;
@@ -175,17 +176,18 @@ export class Replay {
     const enters = this.willEnter(position);
     group.filter?.unexamined.delete(position);
     if (!enters) {
-      group.control?.replayed.delete(position);
+      group.sparse?.replayed.delete(position);
       if (this.#returnsToDelay(position))
-        this.#source.control?.purged_delays.returnToDelay(group, this.#shared.at(position));
+        this.#source.sparse?.purged_delays.returnToDelay(group, this.#shared.at(position));
       return;
     }
     const ref = this.#shared.at(position);
     const was_purged = group.outcomes.bulk.purged.has(position) || this.#isDuplicate(position);
     group.outcomes.clearBulk(position);
     if (this.#isDuplicate(position)) group.endings.clearBulkOfOriginal(ref);
-    // A journal that the replay will not clear continues as after a redrive.
-    if (was_purged && !group.control?.replayed.has(position)) group.workflows?.redriven(group, ref.id);
+    // A message whose progress the replay will not reset continues as after a redrive.
+    if (was_purged && !group.sparse?.replayed.has(position))
+      for (const feature of group.features.hooks) feature.returning?.(group, ref.id);
     this.#backlog.addUnscheduled(ref);
     group.ledger.entered.add(ref);
     this.#shared.markOneNeeded(ref);
@@ -198,17 +200,17 @@ export class Replay {
     // An unsettled message starts again whatever its kind, or it would overtake the replayed ones of its key.
     if (!this.#taken.positions.has(position) && !group.accepts(ref)) return false;
     if (this.#isDuplicate(position) && !isPurgedCopy(this.#source, group, ref)) return false;
-    const { control } = this.#source;
-    if (control === null) return true;
+    const { sparse } = this.#source;
+    if (sparse === null) return true;
     // An abort for all groups leaves no mark in a group that has skipped the message.
-    if (control.aborted.has(position) && group.outcomes.bulk.skipped.has(position)) return false;
-    return !control.replaced.has(position) && !group.control?.aborted.has(position);
+    if (sparse.aborted.has(position) && group.outcomes.bulk.skipped.has(position)) return false;
+    return !sparse.replaced.has(position) && !group.sparse?.aborted.has(position);
   }
 
   /** Whether an examined message was purged before it was due. Only a replay with `only_purged` examines such a message. */
   #returnsToDelay(position: number): boolean {
-    if (!this.#source.control?.purged_delays.due_times.has(position)) return false;
-    return !this.#group.control?.isAborted(this.#shared.at(position).id);
+    if (!this.#source.sparse?.purged_delays.due_times.has(position)) return false;
+    return !this.#group.isAborted(this.#shared.at(position).id);
   }
 
   /** Only a replay with `only_purged` examines a duplicate. */
@@ -251,8 +253,8 @@ export class Replay {
       if (is_replayed && dead !== undefined) group.removeDeadLetter(dead, false, 0);
     } else if (is_replayed) {
       group.settle(delivery, 'superseded');
-      group.control?.endIfAborted(ref.id);
-      resetJournal(this.#source, group, ref.id, steps);
+      group.aborts?.endIfAborted(ref.id);
+      this.#restart(ref.id, steps);
     } else this.#taken.schedule(position, delivery);
   }
 
@@ -271,23 +273,25 @@ export class Replay {
   #scheduleNextOfBacklog(steps: StepBudget): void {
     const ref = this.#backlog.nextUnscheduled();
     if (ref === undefined) return;
-    const source = this.#source;
     const group = this.#group;
-    if (group.settings.stable_keys) prepareReplayed(source, group, ref, steps);
+    for (const feature of group.features.hooks) feature.rescheduling?.(group, ref, steps);
     // A replay runs the message again, so its old outcome and result are cleared. An `open` summary is no outcome.
     // It records that this group has redriven the message, without which a later purge would not show in its status.
     if (group.outcomes.summary(ref.id)?.ending !== 'open') group.outcomes.clear(ref.id);
-    if (group.control?.replayed.delete(ref.position)) resetJournal(source, group, ref.id, steps);
-    group.workflows?.countHistory(ref.id);
-    source.control?.earlier.open(ref.id);
+    if (group.sparse?.replayed.delete(ref.position)) this.#restart(ref.id, steps);
+    this.#source.reopened(ref.id);
     this.#backlog.schedule(ref);
+  }
+
+  #restart(id: number, steps: StepBudget): void {
+    for (const feature of this.#group.features.hooks) feature.restarted?.(this.#group, id, steps);
   }
 
   /** The positions from `first` on that a replay delivers: all but duplicates, and replaced or aborted messages. */
   #replayable(first: number): PositionSet {
-    const { messages, control, level } = this.#source;
+    const { messages, sparse, level } = this.#source;
     const positions = messages.positionsFrom(first).deleteAll(this.#shared.duplicates(level));
-    for (const ended of [control?.replaced, this.#group.control?.aborted]) if (ended) positions.deleteAll(ended);
+    for (const ended of [sparse?.replaced, this.#group.sparse?.aborted]) if (ended) positions.deleteAll(ended);
     return positions;
   }
 }

@@ -9,8 +9,9 @@
 import type { CommandContext } from '../command.js';
 import type { LeaseReply } from '../grant.js';
 import type { LeaseGroup, MessageSource } from '../lease_group.js';
+import { transition } from '../life_cycle.js';
 import { DRAINING_LEASES_MAX, UNSETTLED_MAX } from '../limits.js';
-import { SCHEDULE_COST, SEARCH_COST, type StepBudget } from '../step_budget.js';
+import { SCHEDULE_COST, SEARCH_COST } from '../step_budget.js';
 import { type Delivery, DeliveryState } from '../tables/delivery.js';
 import { type MessageRef, MessageRun } from '../tables/message_ref.js';
 import type { Backlog } from './backlog.js';
@@ -22,15 +23,8 @@ import type { TakenMessages } from './taken_messages.js';
 type Group = LeaseGroup &
   Pick<
     LaneGroup,
-    'scheduler' | 'free_slots' | 'allows_runs' | 'is_behind' | 'is_examining' | 'discard' | 'timedControl'
+    'scheduler' | 'free_slots' | 'allows_runs' | 'is_behind' | 'is_examining' | 'discard' | 'timedSparse'
   >;
-
-/** A search for children of workflows, which may continue over several commands. */
-export interface ChildSearch {
-  /** The id at which the search continues. It returns to 1 after the last child. */
-  from: number;
-  readonly steps: StepBudget;
-}
 
 /** Decides whether a group may lease, and which of its messages. It has no state of its own. */
 export class Selection {
@@ -64,15 +58,15 @@ export class Selection {
     const backlog = this.#backlog;
     const { scheduler, unsettled } = group;
     scheduler.advance(now.clock_ms);
-    const search = reply.children_from === 0 ? null : { from: reply.children_from, steps: now.steps() };
-    const may_have_runs = search === null && has_space && group.allows_runs && !reply.joins_suspects;
+    const { pick } = reply;
+    const may_have_runs = pick === undefined && has_space && group.allows_runs && !reply.joins_suspects;
     // Each new message that passes a postponed one may be postponed too, and then takes more space.
     const is_draining = !has_space || reply.is_draining;
     const skipped: MessageRef[] = [];
     let last: MessageRef | undefined;
     while (!reply.is_full && this.canLease(has_space)) {
-      const out_of_turn = search ? this.nextChild(search) : this.#nextOfKey(reply, last);
-      const ref = search ? out_of_turn : (out_of_turn ?? this.#nextInTurn(is_draining));
+      const out_of_turn = pick ? pick() : this.#nextOfKey(reply, last);
+      const ref = pick ? out_of_turn : (out_of_turn ?? this.#nextInTurn(is_draining));
       if (ref === undefined) break;
       last = undefined;
       if (may_have_runs && out_of_turn === undefined && ref.lane === 0 && this.#leaseRun(reply, ref)) continue;
@@ -83,11 +77,11 @@ export class Selection {
         group.discard(ref, 'superseded');
         continue;
       }
-      if (group.workflows?.mustAwaitCleanUp(group, ref.id)) {
-        // The workflow is suspended without a lease. The end of its last replaced child wakes it.
-        const parent = earlier ?? unsettled.add(ref, DeliveryState.IN_FLIGHT, reply.deadline_ms);
+      if (group.features.hooks.some((feature) => feature.mayLease?.(group, ref.id) === false)) {
+        // The message is suspended without a lease, until the feature wakes it.
+        const suspended = earlier ?? unsettled.add(ref, DeliveryState.IN_FLIGHT, reply.deadline_ms);
         if (is_new) backlog.remove(ref);
-        unsettled.suspendUntil(parent, Number.POSITIVE_INFINITY);
+        unsettled.suspendUntil(suspended, Number.POSITIVE_INFINITY);
         if (!now.steps().take(SEARCH_COST)) break;
         continue;
       }
@@ -102,25 +96,10 @@ export class Selection {
       if (is_new) backlog.remove(ref);
       reply.add(delivery, ref);
       scheduler.serve(ref.lane);
-      this.#source.control?.unique.leased(ref.id);
-      group.timedControl()?.started(ref.id);
+      group.timedSparse()?.started(ref.id);
       last = ref;
     }
     for (const { lane, position } of skipped) scheduler.offer(lane, position, false);
-  }
-
-  /** Finds a child of a workflow that can get its first lease, wherever it is in the backlog. */
-  nextChild(search: ChildSearch): MessageRef | undefined {
-    const { workflows, entry, unsettled, scheduler } = this.#group;
-    for (const { key: id, group_id } of workflows?.children.unfinished.range(search.from) ?? []) {
-      search.from = id;
-      const is_new = group_id === entry.group_id && unsettled.get(id) === undefined;
-      if (!search.steps.take(is_new ? SEARCH_COST : SCHEDULE_COST)) return undefined;
-      const ref = is_new ? this.#source.messages.firstWithId(id) : undefined;
-      if (ref && scheduler.isEligible(ref.lane, ref.position) && scheduler.hasQuota(ref.lane)) return ref;
-    }
-    search.from = 1;
-    return undefined;
   }
 
   /** Puts a message whose lease has expired in flight again under that lease, if its key and the limits allow. */
@@ -137,7 +116,7 @@ export class Selection {
     if (previous !== null || delivery.expiries === 0) delivery.attempts += 1;
     delivery.expiries = 0;
     delivery.first_received_ms ||= now.wall_ms;
-    group.unsettled.setState(delivery, DeliveryState.IN_FLIGHT, now.clock_ms);
+    transition(group, delivery, 'revive', now.clock_ms);
   }
 
   #nextInTurn(is_draining: boolean): MessageRef | undefined {

@@ -8,8 +8,7 @@ import { assert } from '../../../errors.js';
 import type { SectionReader, SectionWriter } from '../../shared/sections.js';
 import { ENTRY_BYTES } from '../collections/number_map.js';
 import { PositionSet } from '../collections/position_set.js';
-import type { LeaseGroup } from '../lease_group.js';
-import type { JobControl } from '../sparse_state.js';
+import type { LeaseGroup, MessageSource } from '../lease_group.js';
 import type { StepBudget } from '../step_budget.js';
 import { hasFeature } from '../stored_levels.js';
 import { type MessageRef, type MessageRun, MessageSum } from '../tables/message_ref.js';
@@ -33,13 +32,14 @@ export class SharedBacklog {
   /** The references that a redrive has added for one group. */
   readonly redriven = new PositionSet();
   readonly first_copies: FirstCopies;
-  /** The partition's control state, which is told about the references that leave the table. */
-  control: JobControl | null = null;
   /** The messages of purged and deleted groups, which ticks release a few at a time. */
   readonly #dropped = new PositionSet();
+  readonly #source: MessageSource;
   readonly #messages: MessageTable;
 
-  constructor(messages: MessageTable) {
+  constructor(source: MessageSource) {
+    const { messages } = source;
+    this.#source = source;
     this.#messages = messages;
     messages.indexPositions();
     this.first_copies = new FirstCopies(messages, this.redriven);
@@ -153,7 +153,8 @@ export class SharedBacklog {
     if (lane !== 0) this.lanes.removed(lane, position);
     let bytes = 0;
     for (const group of this.groups) bytes += group.endings.forget(ref, is_redriven);
-    this.control?.removed(ref, is_delayed || is_redriven || this.first_copies.hasCopy(ref.id));
+    for (const feature of this.#source.features.hooks) feature.removed?.(ref);
+    this.#source.sparse?.removed(ref, is_delayed || is_redriven || this.first_copies.hasCopy(ref.id));
     return bytes;
   }
 

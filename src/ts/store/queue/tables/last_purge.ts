@@ -6,8 +6,6 @@
  */
 import type { SectionReader, SectionWriter } from '../../shared/sections.js';
 import { PositionSet } from '../collections/position_set.js';
-import type { LaneGroup } from '../lanes/lane_group.js';
-import type { Partition } from '../partition.js';
 
 /** The last purge that has discarded a message of a group in one partition. */
 export class LastPurge {
@@ -38,27 +36,11 @@ export class LastPurge {
   }
 }
 
-/** Runs a command of a purge, which becomes the group's last one if it discards a message. The id 0 notes nothing. */
-export function notingPurge<Result extends { readonly count: number }>(
-  partition: Partition,
-  group_id: number,
-  purge_id: number,
-  purge: () => Result,
-): Result {
-  if (purge_id === 0) return purge();
-  const group = partition.laneGroup(group_id);
-  if (group.last_purge?.id === purge_id) return purge();
-  const earlier = group.replay.purgedFrom(0).addAll(partition.control?.purged_delays.of(group_id) ?? new PositionSet());
-  // A replay may be about to bring these back, and the purge then discards them again.
-  earlier.deleteAll(group.filter?.unexamined ?? new PositionSet());
-  // The same holds for the lifted blocks of a group that is behind.
-  if (group.redrives.lifted !== null && !group.is_behind) earlier.addAll(group.redrives.lifted.positions);
-  const result = purge();
-  if (result.count > 0) group.last_purge = new LastPurge(purge_id, partition.wall_ms, earlier);
-  return result;
-}
-
 /** Follows a delayed message that some groups have purged to its new position. */
-export function followPurged(groups: readonly LaneGroup[], from: number, to: number): void {
+export function followPurged(
+  groups: readonly { readonly last_purge: LastPurge | null }[],
+  from: number,
+  to: number,
+): void {
   for (const { last_purge } of groups) if (last_purge?.earlier.delete(from)) last_purge.earlier.add(to);
 }

@@ -603,3 +603,11 @@ function indexWith(chunk: RefChunk, field: number, value: number): number {
   }
   return low;
 }
+
+/** A collection of references, with the numbers by which a CARRY command names it. */
+export interface NamedTable {
+  readonly table: number;
+  /** 0 for the partition's own tables. */
+  readonly group_id: number;
+  readonly refs: Relocatable;
+}

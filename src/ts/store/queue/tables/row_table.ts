@@ -105,3 +105,8 @@ export class RowTable<Columns extends Readonly<Record<string, Exclude<Field, 'po
     this.refs.decode(reader);
   }
 }
+
+/** The lowest key from `from` on in any of the tables, or Infinity. */
+export function firstKeyFrom(tables: readonly MessageTable[], from: number): number {
+  return Math.min(...tables.map((table) => table.firstFrom(from)?.position ?? Number.POSITIVE_INFINITY));
+}

@@ -9,8 +9,8 @@
  */
 import type { SectionReader, SectionWriter } from '../../shared/sections.js';
 import { PositionSet } from '../collections/position_set.js';
-import type { LeaseGroup } from '../lease_group.js';
 import type { MessageRef } from './message_ref.js';
+import type { MessageTable } from './message_table.js';
 
 /** The dead letters of one group that stay out of the `dead_letter_queue`. */
 export class StayingLetters {
@@ -51,29 +51,35 @@ export class StayingLetters {
   }
 }
 
+/** What the functions below use of a group. */
+interface Owner {
+  staying_letters: StayingLetters | null;
+  readonly dead: MessageTable;
+}
+
 /** Returns the staying letters of a group, and creates that state if necessary. */
-export function useStayingLetters(group: LeaseGroup): StayingLetters {
+export function useStayingLetters(group: Owner): StayingLetters {
   group.staying_letters ??= new StayingLetters();
   return group.staying_letters;
 }
 
 /** Whether a dead letter stays in its group. */
-export function isStaying({ staying_letters }: LeaseGroup, { position }: MessageRef): boolean {
+export function isStaying({ staying_letters }: Owner, { position }: MessageRef): boolean {
   return staying_letters?.positions.has(position) === true;
 }
 
 /** Whether a message has dead letters in a group, and all of them stay there. No other queue then has a copy of them. */
-export function hasStayingLetter(group: LeaseGroup, id: number): boolean {
+export function hasStayingLetter(group: Owner, id: number): boolean {
   const letters = stayingCount(group) === 0 ? [] : group.dead.withId(id);
   return letters.length > 0 && letters.every((letter) => isStaying(group, letter));
 }
 
 /** The number of dead letters that stay in a group. */
-export function stayingCount({ staying_letters }: LeaseGroup): number {
+export function stayingCount({ staying_letters }: Owner): number {
   return staying_letters?.positions.count ?? 0;
 }
 
 /** Whether a group has dead letters that a `dead_letter_queue` would take. */
-export function hasLettersToMove(group: LeaseGroup): boolean {
+export function hasLettersToMove(group: Owner): boolean {
   return group.dead.count > stayingCount(group);
 }

@@ -1,10 +1,9 @@
 /**
- * This folder keeps operators' commands from losing the undos of workflows (docs/internals/named-queues.md). The journals
- * say which steps can be undone. This file has an index of that, so that a purge or a replay reads no journal.
+ * Keeps purges, replays and the expiry from losing the undos of workflows (docs/internals/named-queues.md). The workflows
+ * maintain this index, so that the core reads no journal.
  */
 import type { SectionReader, SectionWriter } from '../../shared/sections.js';
 import { PositionSet } from '../collections/position_set.js';
-import type { LeaseGroup, MessageSource } from '../lease_group.js';
 import type { MessageRef } from './message_ref.js';
 
 /** What the journal of a workflow means for the commands that would remove or repeat its message. */
@@ -15,12 +14,20 @@ export interface WorkflowMarks {
   readonly blocks_replay: boolean;
 }
 
+/** What this file uses of a partition, and of a group. */
+interface Copies {
+  copiesOf(id: number): MessageRef[];
+}
+interface Owner {
+  undo_marks: UndoMarks | null;
+}
+
 /** A set of messages, with the positions of all their references in the partition's table. */
 class MarkedMessages {
   readonly ids = new PositionSet();
   readonly positions = new PositionSet();
 
-  set(source: Pick<MessageSource, 'copiesOf'>, id: number, is_member: boolean): void {
+  set(source: Copies, id: number, is_member: boolean): void {
     const change = is_member ? 'add' : 'delete';
     if (this.ids[change](id)) for (const { position } of source.copiesOf(id)) this.positions[change](position);
   }
@@ -64,15 +71,15 @@ export class UndoMarks {
 }
 
 /** Returns the marks of a group, and creates them if necessary. */
-export function useUndoMarks(group: LeaseGroup): UndoMarks {
+export function useUndoMarks(group: Owner): UndoMarks {
   group.undo_marks ??= new UndoMarks();
   return group.undo_marks;
 }
 
 /** Updates the marks of a workflow. Call it whenever its journal may have changed them, and before the message dies. */
 export function markUndos(
-  source: Pick<MessageSource, 'copiesOf'>,
-  group: LeaseGroup,
+  source: Copies,
+  group: Owner,
   id: number,
   { has_open_undos, blocks_replay }: WorkflowMarks,
 ): void {
@@ -83,6 +90,15 @@ export function markUndos(
 }
 
 /** Whether an abort of a message would undo a step in a group. */
-export function hasOpenUndos({ undo_marks }: LeaseGroup, id: number): boolean {
+export function hasOpenUndos({ undo_marks }: Owner, id: number): boolean {
   return undo_marks?.open.ids.has(id) === true;
+}
+
+/** The positions of a group's waiting and taken messages that have no open undos. It is undefined if that is all of them. */
+export function removablePositions(group: Owner & Record<'waiting' | 'taken', PositionSet>): PositionSet | undefined {
+  const { undo_marks, waiting, taken } = group;
+  if (undo_marks === null || undo_marks.open.positions.count === 0) return undefined;
+  const positions = new PositionSet().addAll(waiting).addAll(taken);
+  const { count } = positions;
+  return positions.deleteAll(undo_marks.open.positions).count < count ? positions : undefined;
 }

@@ -26,7 +26,7 @@ export function replays(change: Change, job: Job): boolean {
   if (!replay || replay.only_purged || !isFor(change, job) || !original || original.time_ms < replay.since_ms)
     return false;
   // A new group inherits the aborts that were for all groups.
-  return !is_aborted && status?.outcome !== 'replaced' && !group.control?.aborted.has(original.position);
+  return !is_aborted && status?.outcome !== 'replaced' && !group.sparse?.aborted.has(original.position);
 }
 
 /** Whether a command is a replay with `only_purged` that covers a job. */
@@ -167,8 +167,8 @@ function checkRemoved(change: Change, was: Job, is: Job | undefined, observer: O
   if (is?.dead_letters || returns(change, was)) facts.add('acknowledged', name, false);
   // A message that was not due returns to its delay in a later step, and a purged copy has a later time than its original.
   if (change.command.replay?.only_purged && isFor(change, was)) facts.add('restoring', name);
-  const was_not_due = original && partition.control?.purged_delays.due_times.has(original.position);
-  if (restores(change, was) && !was_not_due && !(original && was.group.control?.aborted.has(original.position)))
+  const was_not_due = original && partition.sparse?.purged_delays.due_times.has(original.position);
+  if (restores(change, was) && !was_not_due && !(original && was.group.sparse?.aborted.has(original.position)))
     observer.check(is?.is_open || is?.is_aborted, 'a replay of the purged messages delivers its message', was);
   return Boolean(was.status?.outcome === 'purged' && is?.is_open && facts.last('restoring', name));
 }

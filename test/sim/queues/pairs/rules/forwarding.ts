@@ -2,6 +2,7 @@
 import { decode } from '../../../../../src/ts/protocol/messages.js';
 import { formatMessageId } from '../../../../../src/ts/protocol/queues/ids.js';
 import type { AckOutcomes } from '../../../../../src/ts/store/features/forwarding/state/ack_with_sends.js';
+import { waitingSendsOf } from '../../../../../src/ts/store/features/forwarding/state/waiting_sends.js';
 import type { Change, Observer } from '../observer.js';
 import { type Job, placeOf } from '../view.js';
 
@@ -17,7 +18,7 @@ export function noteSends({ command, result, partition, before, after }: Change,
   const sends = (ack ?? step)?.sends ?? [];
   if (sends.length === 0) return;
   const name = `${placeOf(partition)}#${step?.id ?? ack?.settlement?.ids[0]}@${group_id}`;
-  const waiting = [...partition.waiting_sends.targets()].flatMap(({ refs }) => [...refs.from(0)]);
+  const waiting = [...waitingSendsOf(partition).targets()].flatMap(({ refs }) => [...refs.from(0)]);
   const labels = sends.map(({ record }) => Buffer.from(decode('QueueMessage', record).body).toString());
   const applies = ack
     ? (result as AckOutcomes).applied[0]

@@ -1,4 +1,6 @@
 /** Each run of a schedule is sent or counted as missed, and `overlap: skip` skips no more and no less than it must. */
+
+import { schedulesOf } from '../../../../../src/ts/store/features/schedules/state/state.js';
 import type { Change, Observer } from '../observer.js';
 
 /** The interval of all schedules. */
@@ -15,7 +17,7 @@ export function checkRuns({ command, partition }: Change, observer: Observer): v
   const [label, last] = [`${name}${new Date(sent_ms).toISOString()}`, String(facts.last('run', name) ?? '')];
   facts.add('run', name, label);
   if (forwarded) facts.add('sent', label, label);
-  if (last === '' || partition.schedules?.get(name)?.definition.overlap !== 'skip') return;
+  if (last === '' || schedulesOf(partition)?.get(name)?.definition.overlap !== 'skip') return;
   // A replay or a new group may bring the last message back while the master proposes the next one.
   observer.checkAcross(facts.last('ended', last), 'overlap: skip waits for the last message', label);
 }

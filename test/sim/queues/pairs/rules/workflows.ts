@@ -2,6 +2,8 @@
 import { decode } from '../../../../../src/ts/protocol/messages.js';
 import { hasOutcome } from '../../../../../src/ts/protocol/queues/workflows.js';
 import { isUnread } from '../../../../../src/ts/store/features/workflows/state/journal_rows.js';
+import { workflowsOf } from '../../../../../src/ts/store/features/workflows/state/slot.js';
+import { isSweeping } from '../../../../../src/ts/store/host/partitions/tick.js';
 import type { Facts } from '../facts.js';
 import type { Change, Observer } from '../observer.js';
 import { type Job, placeOf } from '../view.js';
@@ -102,14 +104,14 @@ export function checkWaits({ after, command, before }: Change, observer: Observe
         'every unfinished group gets a signal',
         job,
       );
-    const is_awaited = group.workflows?.children.unfinished.get(id)?.group_id === group.entry.group_id;
-    observer.check(!is_awaited || job.is_open || job.partition.control?.is_behind, 'a finished child reports', job);
+    const is_awaited = workflowsOf(group)?.children.unfinished.get(id)?.group_id === group.entry.group_id;
+    observer.check(!is_awaited || job.is_open || isSweeping(job.partition), 'a finished child reports', job);
     if (journal.length === 0) continue;
     const { length } = childrenOf(job, facts).filter((label) => !facts.last('counted', label));
     observer.check(unfinished_children === length, 'a parent counts each child once', job);
     observer.check(status?.waiting_for !== 'children' || length > 0, 'the last child wakes its parent', job);
     if (status?.waiting_for !== 'signal') continue;
-    const wait = group.workflows?.journals.waitOf(group, id);
+    const wait = workflowsOf(group)?.journals.waitOf(group, id);
     observer.check(
       !journal.some((row) => !('kind' in row) && isUnread(row) && row.name_hash === wait?.name_hash),
       'a signal wakes its workflow',

@@ -1,6 +1,7 @@
 /** The operations that change the catalog, or the places of partitions. */
 import { sleep } from '../../../../../src/ts/common/time/environment.js';
 import { hasReason } from '../../../../../src/ts/protocol/queues/errors.js';
+import { schedulesOf } from '../../../../../src/ts/store/features/schedules/state/state.js';
 import type { CallOptions } from '../../../../../src/ts/store_client/queues/connection/connection.js';
 import { definitionOf } from '../../schedules/fixture.js';
 import { HOUR_MS, isTarget, readyIn, type Scene } from '../scene.js';
@@ -101,7 +102,7 @@ export const CATALOG_OPERATIONS = {
           ({ state, store_id }) => state.wall_ms > clock.wall_ms() + 1_000 && `store ${store_id} is ahead`,
         ),
         ...partitions()
-          .flatMap(({ schedules }) => [...(schedules?.after('') ?? [])])
+          .flatMap((each) => [...(schedulesOf(each)?.after('') ?? [])])
           .map(({ name, next_ms }) => next_ms > clock.wall_ms() + ahead_ms / 2 && `schedule ${name} is ahead`),
       ],
       waits_ms: 1_000,

@@ -1,5 +1,6 @@
 /** The operations that store, repeat or remove many messages. */
 import { sleep } from '../../../../../src/ts/common/time/environment.js';
+import { schedulesOf } from '../../../../../src/ts/store/features/schedules/state/state.js';
 import { message, receiptsOf } from '../../fixture.js';
 import { definitionOf } from '../../schedules/fixture.js';
 import type { Entry } from '../census.js';
@@ -21,7 +22,7 @@ function problemsOfRuns(scene: Scene, first_runs_ms: ReadonlyMap<string, number>
   const bodies = scene.census().flatMap((entry) => (isTarget(entry) ? entry.body : []));
   const partitions = scene.cluster.stores.flatMap(({ state }) => [...state.values()]);
   return Array.from(first_runs_ms, ([name, first_ms]) => {
-    const [schedule] = partitions.flatMap(({ schedules }) => schedules?.get(name) ?? []);
+    const [schedule] = partitions.flatMap((each) => schedulesOf(each)?.get(name) ?? []);
     const runs = bodies.filter((body) => body.startsWith(`run ${name} `));
     const [due, missed] = [((schedule?.next_ms ?? 0) - first_ms) / EVERY_MS, schedule?.missed_runs ?? 0];
     const is_exact = new Set(runs).size === runs.length && runs.length + missed === due;

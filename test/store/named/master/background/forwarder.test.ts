@@ -1,4 +1,5 @@
 import test, { type ExecutionContext } from 'ava';
+import { returningOf } from '../../../../../src/ts/store/features/returns/state/returning.js';
 import { SEND_STATE_BYTES_MAX } from '../../../../../src/ts/store/queue/limits.js';
 import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { like } from '../../../../support/like.js';
@@ -183,7 +184,7 @@ test('a node forwards a bounded number of batches of dead letters at once', asyn
 test('a redrive that has failed continues in a bounded number of batches, and returns each message once', async (t) => {
   const { clock, client, run, store, jobs, calls, senders } = await withManySenders(t, { partitions: 32 });
   await clock.until('the dead letters are forwarded', () => senders() === 0);
-  const returning = () => [...store.state.values()].filter((partition) => partition.returning.count > 0).length;
+  const returning = () => [...store.state.values()].filter((partition) => returningOf(partition).refs.count > 0).length;
   const failed = await run(client.catalog.getQueue('failed'));
   store.reserve_bytes = 1_000_000;
   const request = { origin: jobs, groups: ['default'] };

@@ -13,6 +13,7 @@ import {
 } from '../../../../../src/ts/protocol/queues/limits.js';
 import { type ArgumentsOf, SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import { checkWaitingSend } from '../../../../../src/ts/store/features/forwarding/master/waiting_send_methods.js';
+import { waitingSendsOf } from '../../../../../src/ts/store/features/forwarding/state/waiting_sends.js';
 import { STATE_BYTES_MAX } from '../../../../../src/ts/store/queue/limits.js';
 import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog/catalog_client.js';
 import { NO_REQUEST_FIELDS } from '../../../../../src/ts/store_client/queues/settling/ack_sends.js';
@@ -45,7 +46,7 @@ async function withLeases(t: ExecutionContext, keys: string[], settings: NewQueu
     ack: (id: number, sends = [SEND]) =>
       call('Settle', { settlement: settlementOf(id), send_counts: [sends.length], sends }),
     commands: () => store.log.count('ack_with_sends'),
-    waiting_sends: store.partition('jobs').waiting_sends,
+    waiting_sends: waitingSendsOf(store.partition('jobs')),
   };
 }
 

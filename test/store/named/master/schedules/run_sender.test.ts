@@ -1,6 +1,7 @@
 /** Which partition gets the message of a run, and when the schedule's partition asks another one. */
 import test, { type ExecutionContext } from 'ava';
 import { QueueError } from '../../../../../src/ts/protocol/queues/errors.js';
+import { waitingSendsOf } from '../../../../../src/ts/store/features/forwarding/state/waiting_sends.js';
 import { partitionOfKey } from '../../../../../src/ts/store_client/queues/sending/partitioning.js';
 import { definitionOf } from '../../schedules/fixture.js';
 import { assertRefused, HOUR_MS, keyOfPartition } from '../../shared_store.js';
@@ -101,7 +102,7 @@ const REFUSALS: Record<string, [prepare: (world: Scheduling) => unknown, reason:
     'message_too_large',
   ],
   'its own partition has too many waiting sends': [
-    ({ own }) => Object.assign(own.waiting_sends, { hasRoom: () => false }),
+    ({ own }) => Object.assign(waitingSendsOf(own), { hasRoom: () => false }),
     'queue_full',
   ],
   'its own store has no memory': [

@@ -2,6 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { QueueError } from '../../../../../src/ts/protocol/queues/errors.js';
 import { ChildChecker } from '../../../../../src/ts/store/features/workflows/master/child_checker.js';
+import { workflowsOf } from '../../../../../src/ts/store/features/workflows/state/slot.js';
 import { NO_CHILDREN, Spawned } from '../../../../../src/ts/store/features/workflows/state/spawned.js';
 import type { MasterLimits } from '../../../../../src/ts/store/host/limits.js';
 import { RecordReader } from '../../../../../src/ts/store/host/record_reader.js';
@@ -76,7 +77,7 @@ test('a child that ends while a check is in flight is not reported as lost', asy
 test('children that their partition has lost take one command, and one warning', async (t) => {
   const { store, child_store, clock } = await startParent(t, 2);
   // A restore of the children's store has this effect.
-  child_store.partition('parts').control?.workflows?.children.senders.clear();
+  workflowsOf(child_store.partition('parts'))?.children.senders.clear();
   const operations = watchOperations(store);
   await clock.advance(FIRST_CHECK_MS);
   t.deepEqual(operations, ['children_ended']);
@@ -85,7 +86,7 @@ test('children that their partition has lost take one command, and one warning',
 
 test('there is no warning of lost children if their outcomes have overtaken the command', async (t) => {
   const { store, child_store, clock } = await startParent(t, 1);
-  child_store.partition('parts').control?.workflows?.children.senders.clear();
+  workflowsOf(child_store.partition('parts'))?.children.senders.clear();
   const { context } = store.queues;
   const apply = context.apply.bind(context);
   // The first copy of the command stands for the report.

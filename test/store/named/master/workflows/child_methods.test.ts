@@ -3,6 +3,7 @@ import test, { type ExecutionContext } from 'ava';
 import type { ChildOutcome, Init } from '../../../../../src/ts/protocol/messages.js';
 import { BODY_BYTES_MAX, CHILD_DETAILS_BYTES_MAX } from '../../../../../src/ts/protocol/queues/limits.js';
 import { ResultNote } from '../../../../../src/ts/protocol/queues/methods.js';
+import { workflowsOf } from '../../../../../src/ts/store/features/workflows/state/slot.js';
 import type { ChildSelection } from '../../../../../src/ts/store_client/queues/workflows/workflow_client.js';
 import { like } from '../../../../support/like.js';
 import { assertRefused } from '../../shared_store.js';
@@ -28,7 +29,7 @@ async function startParent(t: ExecutionContext, spawns: Record<string, number>) 
     index: 0,
     group_id: 1,
   });
-  const [to] = store.partition('orders').control?.workflows?.spawned.targets.values() ?? [];
+  const [to] = workflowsOf(store.partition('orders'))?.spawned.targets.values() ?? [];
   const numbers = [...(to?.unfinished.from(0) ?? [])];
   const list = (selection: ChildSelection = {}) => run(client.workflows.listChildren('orders', order.id, selection));
   return {
@@ -53,7 +54,7 @@ test('a child that is acknowledged without a result is not listed', async (t) =>
 
 test('the results of one report fill the room of a parent to its last byte, and no further', async (t) => {
   const { store, report, list } = await startParent(t, { parts: 3 });
-  const spawned = store.partition('orders').control?.workflows?.spawned;
+  const spawned = workflowsOf(store.partition('orders'))?.spawned;
   const parent = spawned?.parents.firstFrom(0);
   // This stands for the results of earlier children.
   if (parent !== undefined) spawned?.save({ ...parent, detail_bytes: CHILD_DETAILS_BYTES_MAX - 10 });

@@ -1,6 +1,7 @@
 /** When a master frees the journals of the messages that have moved to a dead-letter queue. */
 import test, { type ExecutionContext } from 'ava';
 import { oldestTimes } from '../../../../../src/ts/store/features/workflows/master/journal_releaser.js';
+import { workflowsOf } from '../../../../../src/ts/store/features/workflows/state/slot.js';
 import { Jobs } from '../../replicated/leases/jobs.js';
 import { HOUR_MS, startWorkflows } from '../../workflows/fixture.js';
 import { watchCalls, watchOperations } from './fixture.js';
@@ -23,7 +24,7 @@ async function startForwarded(t: ExecutionContext) {
   return {
     ...world,
     addDeadLetter,
-    journalCount: () => store.partition('orders').control?.workflows?.journals.by_group.get(1)?.count ?? 0,
+    journalCount: () => workflowsOf(store.partition('orders'))?.journals.by_group.get(1)?.count ?? 0,
     /** Lets two hours pass, and starts a new master, which checks at once. Returns what that proposes. */
     async checkLater(prepare?: () => void): Promise<string[]> {
       clock.wall_offset_ms += 2 * HOUR_MS;

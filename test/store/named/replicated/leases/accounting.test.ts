@@ -5,6 +5,7 @@ import { type Durations, GroupDurations, Timings } from '../../../../../src/ts/s
 import { partsOf } from '../../../../../src/ts/store/features/dedup/state/digest_columns.js';
 import { EarlierIds } from '../../../../../src/ts/store/features/dedup/state/earlier_ids.js';
 import { skipCounters } from '../../../../../src/ts/store/features/restores/state/counter_floor.js';
+import { returningOf } from '../../../../../src/ts/store/features/returns/state/returning.js';
 import { hasFutureTimes } from '../../../../../src/ts/store/features/time/state/future_times.js';
 import { digestOf } from '../../../../../src/ts/store/queue/digests.js';
 import type { DeliveryRows } from '../../../../../src/ts/store/queue/tables/delivery.js';
@@ -135,7 +136,7 @@ for (const [ending, end] of Object.entries(ENDINGS)) {
 test('a return forgets exactly the messages that have been sent', (t) => {
   const queue = new TestQueue();
   queue.apply('returns', { take: queue.send(['a', 'b', 'c']).ids });
-  const { returning } = queue.partition;
+  const returning = returningOf(queue.partition).refs;
   for (const left of [2, 1, 0]) {
     const sent_before = (returning.first?.position ?? 0) + 1;
     for (const _ of [1, 2]) queue.apply('returns', { sent_before });

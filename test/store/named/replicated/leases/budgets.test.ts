@@ -1,6 +1,6 @@
 /** The work that one Paxos instance may do, and what goes first when it is short of steps. */
 import test from 'ava';
-import { encodePartitionCommand } from '../../../../../src/ts/store/queue/command.js';
+import { encodePartitionCommand } from '../../../../../src/ts/store/host/partitions/command_format.js';
 import {
   INSTANCE_LEASES_MAX,
   INSTANCE_STEPS_MAX,

@@ -1,5 +1,6 @@
 /** Records that are copied to the end of the log, so that its start can be truncated. */
 import test from 'ava';
+import { returningOf } from '../../../../../src/ts/store/features/returns/state/returning.js';
 import { TableId } from '../../../../../src/ts/store/queue/tables/message_table.js';
 import { TWO_GROUPS } from './jobs.js';
 import { SteppedQueue } from './stepped.js';
@@ -46,7 +47,7 @@ test('a message that is returning from a dead-letter queue keeps its record', (t
   const queue = new SteppedQueue();
   queue.apply('returns', { take: [queue.add('a')] });
   carryAndTruncate(queue);
-  const ref = queue.partition.returning.first;
+  const ref = returningOf(queue.partition).refs.first;
   t.is(ref && queue.replica.read(ref), 'a');
 });
 

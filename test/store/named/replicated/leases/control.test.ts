@@ -2,9 +2,12 @@
 
 import test from 'ava';
 import { ResultNote, SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
+import { dedupIdsOf } from '../../../../../src/ts/store/features/dedup/state/dedup_ids.js';
+import { waitingSendsOf } from '../../../../../src/ts/store/features/forwarding/state/waiting_sends.js';
 import { AfterGapMachine } from '../../../../../src/ts/store/host/backup/after_gap.js';
 import { StoreRenewal } from '../../../../../src/ts/store/host/backup/renewal.js';
 import { TwoCutMachine } from '../../../../../src/ts/store/host/backup/two_cuts.js';
+import { rowBytesOf } from '../../../../../src/ts/store/host/memory/usage.js';
 import { timeToNextTimer } from '../../../../../src/ts/store/host/partitions/tick.js';
 import { mix } from '../../../../../src/ts/store/queue/digests.js';
 import { purgeGroup, purgeOneDelayed } from '../../../../../src/ts/store/queue/purge.js';
@@ -27,7 +30,7 @@ test('a queue that uses no control has no state for it', (t) => {
   const id = queue.add('a', { dedup_id: 'd' });
   queue.drain();
   t.is(queue.abort(id), 0);
-  t.is(queue.partition.control, null);
+  t.is(queue.partition.sparse, null);
 });
 
 test('an abort ends a ready, a delayed and a retrying message at once, and no replay or new group runs them', (t) => {
@@ -98,7 +101,7 @@ for (const when of ['in time', 'after its lease has expired', 'after an abort th
       like(t, queue.apply('ack_with_sends', { settlement, send_counts: [1], sends }), { applied: [true] });
     const status = queue.status(id);
     t.deepEqual([status?.outcome, status?.result && queue.replica.read(status.result)], ['acknowledged', 'paid']);
-    t.is(queue.partition.waiting_sends.count, 1);
+    t.is(waitingSendsOf(queue.partition).count, 1);
     like(t, queue.counts(), { acknowledged: 1, discarded: 0 });
     queue.update({}, TWO_GROUPS);
     t.deepEqual([queue.replay(), queue.drain(1), queue.drain(2)], [1, ['a'], ['a']]);
@@ -142,7 +145,7 @@ test('below level 7, an abort leaves a dead letter alone, ends a redriven one, a
   queue.redrive();
   t.deepEqual([queue.abort(id), queue.outcomes(id), queue.replay(), queue.drain()], [1, ['aborted'], 0, []]);
   queue.apply('cancel', id);
-  t.deepEqual([queue.outcomes(id), queue.partition.control?.state_bytes], [[], 0]);
+  t.deepEqual([queue.outcomes(id), rowBytesOf(queue.partition)], [[], 0]);
 });
 
 test("another group's redrive does not bring an aborted message back once its original has left the history", (t) => {
@@ -268,7 +271,7 @@ test('the last message of a series runs, and the others name it', (t) => {
   queue.update({}, [...TWO_GROUPS, { group_id: 3 }]);
   for (const group_id of [1, 2, 3]) t.deepEqual(queue.drain(group_id), ['k0', 'k4']);
   queue.tick(2 * DAY_MS);
-  t.is(queue.partition.control?.state_bytes, 0);
+  t.is(rowBytesOf(queue.partition), 0);
 });
 
 test('a message that a group has leased is not replaced, and its retry does not block its successor', (t) => {
@@ -345,7 +348,7 @@ test("a message's own retry settings override the group's, also after a redrive 
   queue.nack(queue.receive(), { dead: true });
   queue.tick();
   queue.apply('dead_letters', { ids: [id] });
-  t.is(queue.partition.control?.state_bytes, 0);
+  t.is(rowBytesOf(queue.partition), 0);
 });
 
 test("the group's longest backoff does not cut a message's own first backoff", (t) => {
@@ -374,10 +377,10 @@ test('ticks free the rows of purged delayed messages, and of the dead letters of
   };
   queue.apply('purge', {});
   tickWhileDue();
-  t.is(queue.partition.control?.state_bytes, 56);
+  t.is(rowBytesOf(queue.partition), 56);
   queue.update({}, [{ group_id: 2 }]);
   tickWhileDue();
-  t.is(queue.partition.control?.state_bytes, 0);
+  t.is(rowBytesOf(queue.partition), 0);
 });
 
 test('concurrency limits the leases of a group, also those that an extension revives', (t) => {
@@ -493,7 +496,7 @@ test('in random histories, no ended message starts, no key runs twice at once, a
       held.push(...leased);
     };
     const cancel = (id: number): unknown =>
-      queue.partition.control?.runningReplacementOf(id)
+      dedupIdsOf(queue.partition)?.runningReplacementOf(id)
         ? t.throws(() => queue.apply('cancel', id), { message: /has been replaced by/ })
         : queue.apply('cancel', id);
     const actions: ((group_id: number) => unknown)[] = [
@@ -516,7 +519,7 @@ test('in random histories, no ended message starts, no key runs twice at once, a
       queue.apply('dead_letters', { before: queue.partition.end_position }, { group_id });
     }
     for (const _ of [1, 2]) queue.tick(2 * DAY_MS);
-    t.deepEqual([queue.partition.messages.count, queue.partition.control?.state_bytes], [0, 0], `seed ${seed}`);
+    t.deepEqual([queue.partition.messages.count, rowBytesOf(queue.partition)], [0, 0], `seed ${seed}`);
   }
 });
 

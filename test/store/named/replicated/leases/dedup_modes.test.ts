@@ -1,5 +1,6 @@
 /** What `pending` and `replace` mean from feature level 5 on. The fixture restores a snapshot at each command. */
 import test from 'ava';
+import { rowBytesOf } from '../../../../../src/ts/store/host/memory/usage.js';
 import { bodies, level4Replica, type Message, refusalOf } from './fixture.js';
 import { DAY_MS, Jobs, PENDING, replacing, TWO_GROUPS } from './jobs.js';
 
@@ -117,9 +118,9 @@ for (const [name, remove] of Object.entries(REMOVALS)) {
       kill(queue);
     }
     queue.tick(2 * DAY_MS);
-    t.not(queue.partition.control?.state_bytes, 0);
+    t.not(rowBytesOf(queue.partition), 0);
     remove(queue);
-    t.is(queue.partition.control?.state_bytes, 0);
+    t.is(rowBytesOf(queue.partition), 0);
   });
 }
 

@@ -108,7 +108,7 @@ test('a purge of the last group forgets which delayed messages it had purged bef
 test('a purge without delayed messages creates no control state', (t) => {
   const queue = new SteppedQueue({}, TWO_GROUPS);
   queue.apply('purge', {});
-  t.is(queue.partition.control, null);
+  t.is(queue.partition.sparse, null);
 });
 
 test('the tenant of a delayed message counts in the size of the state, for each group', (t) => {

@@ -18,9 +18,9 @@ import { DEFAULT_PRIORITY, FIRST_PARTITION_NUMBER } from '../../../../../src/ts/
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import { DEFAULT_SETTINGS } from '../../../../../src/ts/protocol/queues/settings.js';
 import { groupStats } from '../../../../../src/ts/store/delivery/admin/stats.js';
+import { encodePartitionCommand } from '../../../../../src/ts/store/host/partitions/command_format.js';
 import type { PartitionResults } from '../../../../../src/ts/store/host/partitions/feature.js';
 import { StoreStateMachine } from '../../../../../src/ts/store/host/state/state_machine.js';
-import { encodePartitionCommand } from '../../../../../src/ts/store/queue/command.js';
 import { digestOf, kindHash } from '../../../../../src/ts/store/queue/digests.js';
 import type { LeaseGrant } from '../../../../../src/ts/store/queue/grant.js';
 import { laneOf, scopedKeyHash, tenantHash } from '../../../../../src/ts/store/queue/lanes/lane.js';

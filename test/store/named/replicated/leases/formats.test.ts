@@ -4,8 +4,8 @@
  */
 import { readFileSync } from 'node:fs';
 import test from 'ava';
+import { encodePartitionCommand } from '../../../../../src/ts/store/host/partitions/command_format.js';
 import { GroupPartitions } from '../../../../../src/ts/store/host/partitions/state.js';
-import { encodePartitionCommand } from '../../../../../src/ts/store/queue/command.js';
 import { digestOf, digestText, keyHash } from '../../../../../src/ts/store/queue/digests.js';
 import type { Level2Group } from '../../../../../src/ts/store/queue/level_2/level_2_group.js';
 import { like } from '../../../../support/like.js';

@@ -5,7 +5,7 @@ import { complete } from '../../../../../src/ts/protocol/complete.js';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import { returnableRef } from '../../../../../src/ts/store/features/returns/state/returns.js';
 import { changeSchedule } from '../../../../../src/ts/store/features/schedules/state/apply.js';
-import { SCHEDULES_BYTES_MAX } from '../../../../../src/ts/store/features/schedules/state/state.js';
+import { SCHEDULES_BYTES_MAX, schedulesOf } from '../../../../../src/ts/store/features/schedules/state/state.js';
 import type { CommandContext } from '../../../../../src/ts/store/queue/command.js';
 import { digestOf } from '../../../../../src/ts/store/queue/digests.js';
 import { DEDUP_IDS_MAX } from '../../../../../src/ts/store/queue/limits.js';
@@ -120,7 +120,7 @@ test('the schedules of a partition have a limit in bytes', (t) => {
   queue.replica.twin = null;
   const put = (name: string) => queue.apply('schedule', { name, definition: definitionOf(name), next_ms: START_MS });
   put('first');
-  Object.assign(queue.partition.schedules ?? {}, { bytes: SCHEDULES_BYTES_MAX });
+  Object.assign(schedulesOf(queue.partition) ?? {}, { bytes: SCHEDULES_BYTES_MAX });
   t.is(
     refusalOf(() => put('second')),
     'too_many_schedules',
@@ -185,7 +185,7 @@ test('a restore that repeats the pause of a schedule whose declaration it lacks 
   const queue = new TestQueue();
   const command = complete('ScheduleCommand', { name: 'tick', pause: true });
   changeSchedule(queue.partition, command, {} as CommandContext);
-  t.is(queue.partition.schedules?.get('tick'), undefined);
+  t.is(schedulesOf(queue.partition)?.get('tick'), undefined);
 });
 
 test('a repeated confirmation of notices that are gone removes none', (t) => {

@@ -1,6 +1,6 @@
 /** The limits of leases/limits.ts, at their real sizes. */
 import test from 'ava';
-import { encodePartitionCommand } from '../../../../../src/ts/store/queue/command.js';
+import { encodePartitionCommand } from '../../../../../src/ts/store/host/partitions/command_format.js';
 import {
   DRAINING_LEASES_MAX,
   ENDED_LEASES_MAX,

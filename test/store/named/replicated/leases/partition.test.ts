@@ -1,8 +1,12 @@
 /** The creation and removal of partitions and groups, a queue without groups, and the encoding of a partition. */
 import test from 'ava';
 import { complete } from '../../../../../src/ts/protocol/complete.js';
+import {
+  encodePartitionCommand,
+  PARTITION_FORMAT,
+} from '../../../../../src/ts/store/host/partitions/command_format.js';
 import { GroupPartitions } from '../../../../../src/ts/store/host/partitions/state.js';
-import { encodePartitionCommand, PARTITION_FORMAT } from '../../../../../src/ts/store/queue/command.js';
+import { isSweeping } from '../../../../../src/ts/store/host/partitions/tick.js';
 import { LimitShares } from '../../../../../src/ts/store/queue/limit_shares.js';
 import { replacing, TWO_GROUPS } from './jobs.js';
 import { encoded, ONE_GROUP, SteppedQueue } from './stepped.js';
@@ -49,7 +53,7 @@ test('the deletion of a group without dead letters or workflows leaves no rows t
   const queue = new SteppedQueue({}, TWO_GROUPS);
   queue.add('a', { retry: { max_attempts: 2 } });
   queue.update({}, ONE_GROUP);
-  t.false(queue.partition.control?.is_behind);
+  t.false(isSweeping(queue.partition));
 });
 
 test('without groups, a message will run unless the last group has settled it', (t) => {

@@ -1,5 +1,7 @@
 /** A purge, and the messages that are not due yet. */
 import test from 'ava';
+import { rowBytesOf } from '../../../../../src/ts/store/host/memory/usage.js';
+import { isSweeping } from '../../../../../src/ts/store/host/partitions/tick.js';
 import { scopedKeyHash, tenantHash } from '../../../../../src/ts/store/queue/lanes/lane.js';
 import { like } from '../../../../support/like.js';
 import { bodies, level4Replica, level8Replica, NONCE, Replica } from './fixture.js';
@@ -46,7 +48,7 @@ for (const [name, run] of Object.entries(PURGES)) {
     t.is(queue.partition.unconsumed_bytes, 0);
     like(t, queue.counts(1), { discarded: 1 });
     queue.tick(2 * DAY_MS);
-    t.is(queue.partition.control?.state_bytes, 0);
+    t.is(rowBytesOf(queue.partition), 0);
   });
 
   for (const groups of [[{ group_id: 1 }], TWO_GROUPS]) {
@@ -98,7 +100,7 @@ for (const [name, change] of Object.entries(LATER_CHANGES)) {
     queue.tick(100);
     t.deepEqual(queue.drain(), []);
     like(t, queue.counts(), { discarded: 1 });
-    t.is(queue.partition.control?.purged_delays.state_bytes, 0);
+    t.is(queue.partition.sparse?.purged_delays.state_bytes, 0);
   });
 }
 
@@ -140,7 +142,7 @@ test('a group that is created during a large purge gets none of the purged delay
   const queue = new Jobs({}, undefined, Object.assign(new Replica(), { twin: null }));
   queue.send(Array(3_000).fill({ body: 'a', delay_ms: 100 }));
   purge(queue);
-  t.true(queue.partition.control?.is_behind);
+  t.true(isSweeping(queue.partition));
   queue.update({}, TWO_GROUPS);
   queue.tick(100);
   t.deepEqual(queue.drain(2), []);

@@ -100,7 +100,7 @@ test('a second abort of a running message keeps the first reason, and is not cou
   for (const reason of ['first', 'second']) queue.abort(id, 0, reason);
   const reason = queue.status(id)?.reason;
   t.is(reason && queue.replica.read(reason), 'first');
-  t.is(queue.group().control?.abort_count, 1);
+  t.is(queue.group().aborts?.total, 1);
 });
 
 test('tenants with equal shares take turns, although one has only older messages', (t) => {

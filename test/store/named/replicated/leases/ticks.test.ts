@@ -1,7 +1,7 @@
 /** When a partition asks for a tick, and the time that a command has. */
 import test from 'ava';
+import { HALF_SPEED } from '../../../../../src/ts/store/host/partitions/command_format.js';
 import { hasExpiredData, timeToNextTimer } from '../../../../../src/ts/store/host/partitions/tick.js';
-import { HALF_SPEED } from '../../../../../src/ts/store/queue/command.js';
 import { TENANT_BURST_MS, TENANT_HEAD_START } from '../../../../../src/ts/store/queue/limits.js';
 import { START_MS } from './fixture.js';
 import { ONE_GROUP, SteppedQueue, upTo } from './stepped.js';

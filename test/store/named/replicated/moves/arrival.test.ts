@@ -4,6 +4,7 @@ import { QueueError } from '../../../../../src/ts/protocol/queues/errors.js';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import type { MoveStep } from '../../../../../src/ts/store/cluster/moves/state/apply.js';
 import { Arrival, stateChecksum } from '../../../../../src/ts/store/cluster/moves/state/arrival.js';
+import { waitingSendsOf } from '../../../../../src/ts/store/features/forwarding/state/waiting_sends.js';
 import { Partition } from '../../../../../src/ts/store/queue/partition.js';
 import { SectionReader, SectionWriter } from '../../../../../src/ts/store/shared/sections.js';
 import { like } from '../../../../support/like.js';
@@ -162,7 +163,7 @@ test("a waiting send refers to its copy in the target's log", (t) => {
   const sends = [{ queue_uid: 2, queue: 'next', record: Buffer.from('receipt') }];
   source.apply('ack_with_sends', { settlement, send_counts: [1], sends });
   target.takeOver(source);
-  const refs = target.partition.waiting_sends.olderThan(Number.POSITIVE_INFINITY);
+  const refs = waitingSendsOf(target.partition).olderThan(Number.POSITIVE_INFINITY);
   t.deepEqual(
     Array.from(refs, (ref) => target.replica.read(ref)),
     ['receipt'],

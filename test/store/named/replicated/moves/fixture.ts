@@ -7,7 +7,7 @@ import type { MoveStep } from '../../../../../src/ts/store/cluster/moves/state/a
 import { stateChecksum } from '../../../../../src/ts/store/cluster/moves/state/arrival.js';
 import { encodeMovedState } from '../../../../../src/ts/store/cluster/moves/state/moved_state.js';
 import { comparePlaces } from '../../../../../src/ts/store/cluster/moves/state/record_map.js';
-import { encodePartitionCommand } from '../../../../../src/ts/store/queue/command.js';
+import { encodePartitionCommand } from '../../../../../src/ts/store/host/partitions/command_format.js';
 import { SectionWriter } from '../../../../../src/ts/store/shared/sections.js';
 import { Replica, START_MS, type TestQueue } from '../leases/fixture.js';
 

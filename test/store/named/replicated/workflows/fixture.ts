@@ -10,6 +10,7 @@ import {
 import { UNREAD_SIGNALS_MAX } from '../../../../../src/ts/protocol/queues/limits.js';
 import { AfterFailure, StepKind } from '../../../../../src/ts/protocol/queues/workflows.js';
 import { hashOf } from '../../../../../src/ts/store/delivery/names.js';
+import { waitingSendsOf } from '../../../../../src/ts/store/features/forwarding/state/waiting_sends.js';
 import {
   deliveredEntries,
   toUnread,
@@ -19,6 +20,7 @@ import { isUnread } from '../../../../../src/ts/store/features/workflows/state/j
 import type { StepResult } from '../../../../../src/ts/store/features/workflows/state/journal_writer.js';
 import type { Journal } from '../../../../../src/ts/store/features/workflows/state/journals.js';
 import { LATE } from '../../../../../src/ts/store/features/workflows/state/signals.js';
+import { workflowsOf } from '../../../../../src/ts/store/features/workflows/state/slot.js';
 import type { RecordLocation } from '../../../../../src/ts/store/queue/tables/message_ref.js';
 import { forwarded } from '../../forwarding/fixture.js';
 import { describe } from '../../workflows/fixture.js';
@@ -87,7 +89,7 @@ export class Handler {
 
   /** Stores a whole spawn, and returns the numbers of its children. */
   spawn(name: string, count: number, fields: Init<StepCommand> = {}): number[] {
-    const sends = () => this.#flows.partition.waiting_sends.to(CHILDREN)?.refs;
+    const sends = () => waitingSendsOf(this.#flows.partition).to(CHILDREN)?.refs;
     const last = sends()?.last_position ?? 0;
     this.part(name, count, { done: true, ...fields });
     return Array.from(sends()?.from(last + 1) ?? [], ({ position }) => position);
@@ -146,7 +148,7 @@ export class Flows extends Jobs {
   }
 
   get workflows() {
-    const workflows = this.partition.control?.workflows;
+    const workflows = workflowsOf(this.partition);
     if (!workflows) throw new Error('the partition has no workflows');
     return workflows;
   }

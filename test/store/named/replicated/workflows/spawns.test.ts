@@ -1,6 +1,6 @@
 /** The commands that count the outcomes of children in their parents' partition, and abort them in their own. */
 import test from 'ava';
-
+import { workflowsOf } from '../../../../../src/ts/store/features/workflows/state/slot.js';
 import { like } from '../../../../support/like.js';
 import { TWO_GROUPS } from '../leases/jobs.js';
 import { Flows, joinEntry } from './fixture.js';
@@ -96,7 +96,7 @@ test('a child that has just been purged is not aborted', (t) => {
   const flows = new Flows();
   const child = addChild(flows, 1);
   flows.apply('purge', {});
-  t.false(flows.partition.control?.workflows?.child_lifecycle.needsAbort(child, false), 'so a master proposes nothing');
+  t.false(workflowsOf(flows.partition)?.child_lifecycle.needsAbort(child, false), 'so a master proposes nothing');
   t.is(abortChildren(flows, child), 0);
   t.deepEqual(flows.outcomes(child), ['purged']);
 });

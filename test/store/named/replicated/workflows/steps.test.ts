@@ -6,6 +6,7 @@ import {
   WAITING_SEND_LIMITS,
 } from '../../../../../src/ts/protocol/queues/limits.js';
 import { hashOf } from '../../../../../src/ts/store/delivery/names.js';
+import { waitingSendsOf } from '../../../../../src/ts/store/features/forwarding/state/waiting_sends.js';
 import { bytesMaxAt } from '../../../../../src/ts/store/features/workflows/state/journal_writer.js';
 import { like } from '../../../../support/like.js';
 import { forwarded } from '../../forwarding/fixture.js';
@@ -168,5 +169,5 @@ test('a spawn whose children do not fit among the waiting sends stores none of t
     refusalOf(() => order.part('parts', sends)),
     'queue_full',
   );
-  t.is(flows.partition.waiting_sends.count, 0);
+  t.is(waitingSendsOf(flows.partition).count, 0);
 });

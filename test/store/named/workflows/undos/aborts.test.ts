@@ -2,6 +2,7 @@
 import test from 'ava';
 import { HISTORY_LOST } from '../../../../../src/ts/common/text/error_text.js';
 import { DECLARED_STEPS_MAX, UNDO_PREFIX } from '../../../../../src/ts/protocol/queues/workflows.js';
+import { workflowsOf } from '../../../../../src/ts/store/features/workflows/state/slot.js';
 import { like } from '../../../../support/like.js';
 import { message } from '../../fixture.js';
 import { assertRefused } from '../../shared_store.js';
@@ -193,7 +194,7 @@ test('once a final step has begun, only a forced abort applies, and a refusal un
   await order.steps('charge');
   await order.beginFinal('ship');
   like(t, await abort(), { abort_applied: false, too_late: true });
-  t.is(store.partition('orders').control?.aborted.count, 0);
+  t.is(store.partition('orders').sparse?.aborted.count, 0);
   like(t, await order.step('ship'), { abort_requested: false });
   await order.fail('ship', { after: 'refused' });
   t.deepEqual(await order.undoAll('no mail'), ['dead: no mail']);
@@ -256,9 +257,9 @@ test('a full journal takes the record of an undo', async (t) => {
   const { order, store, id } = await startUndos(t);
   await order.steps('charge');
   const group = store.partition('orders').group(1);
-  const journal = group.workflows?.journals.get(group, 1);
+  const journal = workflowsOf(group)?.journals.get(group, 1);
   t.truthy(journal, id);
-  if (journal !== undefined) group.workflows?.journals.save(group, { ...journal, bytes: 2 ** 23 });
+  if (journal !== undefined) workflowsOf(group)?.journals.save(group, { ...journal, bytes: 2 ** 23 });
   await assertRefused(t, order.step('other'), 'workflow_limit');
   t.deepEqual(await order.undoAll('too large'), ['charge', 'dead: too large']);
 });

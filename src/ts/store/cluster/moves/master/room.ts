@@ -5,7 +5,8 @@ import { QueueError } from '../../../../protocol/queues/errors.js';
 import type { QueueContext } from '../../../host/context.js';
 import { HISTORY_FRACTION } from '../../../host/memory/memory_budget.js';
 import { usageOf } from '../../../host/memory/usage.js';
-import { Partition } from '../../../queue/partition.js';
+import { createPartition } from '../../../host/partitions/format.js';
+import type { Partition } from '../../../queue/partition.js';
 
 const MIB = 1024 * 1024;
 /** While a target decodes a state, it also holds the encoded parts, their concatenation and the map of the records. */
@@ -23,7 +24,7 @@ export function sizeOfPartition(partition: Partition): PartitionSize {
 
 /** The size that a partition of a queue has when it starts empty. */
 export function sizeOfEmptyPartition(queue: QueueEntry, index: number): PartitionSize {
-  return sizeOfPartition(new Partition(0, { queue, index }, true));
+  return sizeOfPartition(createPartition(0, { queue, index }, true));
 }
 
 /** Measures what the smallest replica of this store has left. */

@@ -7,6 +7,7 @@
 import { assert } from '../../../../errors.js';
 import type { Init, MoveCommand } from '../../../../protocol/messages.js';
 import { checkArgument } from '../../../../protocol/queues/errors.js';
+import { waitingSendsOf } from '../../../features/forwarding/state/waiting_sends.js';
 import { raisedCounter, renumberOutgoing, skipCounters } from '../../../features/restores/state/counter_floor.js';
 import type { GroupPartitions } from '../../../host/partitions/state.js';
 import type { FeatureStates } from '../../../host/state/features.js';
@@ -138,7 +139,7 @@ function skipLostNumbers(state: GroupPartitions, { queue_uid, queue_id }: CopyId
   if (partition === undefined) return;
   state.change(partition, () => {
     skipCounters(partition, (counter) => raisedCounter(counter, state.wall_ms));
-    if (hasFeature(state.level, 'stable_keys')) partition.waiting_sends.markMayHaveRun();
+    if (hasFeature(state.level, 'stable_keys')) waitingSendsOf(partition).markMayHaveRun();
     if (hasFeature(state.level, 'renumbered_dead_letters')) renumberOutgoing(partition);
   });
 }

@@ -3,6 +3,9 @@
  * leaves, so that all of its replicas can tell how many of the events happened in this store.
  */
 import type { EventCount } from '../../../../protocol/messages.js';
+import { dedupIdsOf } from '../../../features/dedup/state/dedup_ids.js';
+import { schedulesOf } from '../../../features/schedules/state/state.js';
+import { workflowsOf } from '../../../features/workflows/state/slot.js';
 import { LaneGroup } from '../../../queue/lanes/lane_group.js';
 import type { LeaseGroup } from '../../../queue/lease_group.js';
 import type { Partition } from '../../../queue/partition.js';
@@ -12,11 +15,11 @@ export const PARTITION_COUNTS = {
   sent: ({ sent }) => sent,
   expired_without_group: ({ expired }) => expired,
   unmatched: ({ unmatched, has_filters }) => (has_filters || unmatched > 0 ? unmatched : undefined),
-  replaced: ({ control }) => control?.replaced_count,
-  schedule_runs: ({ schedules }) => schedules?.sent_runs,
-  schedule_missed_runs: ({ schedules }) => schedules?.missed_runs,
-  steps: ({ control }) => control?.workflows?.step_count,
-  failed_children: ({ control }) => control?.workflows?.failed_child_count,
+  replaced: (partition) => dedupIdsOf(partition)?.replaced_count,
+  schedule_runs: (partition) => schedulesOf(partition)?.sent_runs,
+  schedule_missed_runs: (partition) => schedulesOf(partition)?.missed_runs,
+  steps: (partition) => workflowsOf(partition)?.step_count,
+  failed_children: (partition) => workflowsOf(partition)?.failed_child_count,
 } satisfies Record<string, (partition: Partition) => number | undefined>;
 
 /** The same for a lease group in a partition. */
@@ -27,7 +30,7 @@ export const GROUP_COUNTS = {
   dead_lettered: ({ ledger }) => ledger.outcomes.dead_lettered,
   expired: ({ ledger }) => ledger.outcomes.expired,
   discarded: ({ ledger }) => ledger.outcomes.discarded,
-  aborts: ({ control }) => control?.abort_count,
+  aborts: ({ aborts }) => aborts?.total,
 } satisfies Record<string, (group: LeaseGroup) => number | undefined>;
 
 /** Lists the counts of a partition and of its groups that are above 0. */

@@ -5,9 +5,10 @@
  */
 
 import { ChangeRecords } from '../../../host/changes/records.js';
+import { decodePartition, encodePartition } from '../../../host/partitions/format.js';
 import type { FeatureStates } from '../../../host/state/features.js';
 import type { Times } from '../../../queue/command.js';
-import { Partition } from '../../../queue/partition.js';
+import type { Partition } from '../../../queue/partition.js';
 import { GroupSequences } from '../../../shared/producer_sequences.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 
@@ -24,7 +25,7 @@ export function encodeMovedState(state: MovedState, writer: SectionWriter): void
   writer.reserve(24);
   writer.u64(state.clock_ms).u64(state.wall_ms).u64(state.floor);
   writer.sized(state.sequences.encode()).sized(Buffer.concat(state.changes.encode()));
-  state.partition.encode(writer);
+  encodePartition(state.partition, writer);
 }
 
 /** Decodes the state, and gives the partition its number in the new store. Throws LOG_CORRUPT. */
@@ -32,7 +33,7 @@ export function decodeMovedState(reader: SectionReader, queue_id: number): Moved
   const [clock_ms, wall_ms, floor] = [reader.u64(), reader.u64(), reader.u64()];
   const [sequences, records] = [GroupSequences.decode(reader.sized()), reader.sized()];
   const changes = ChangeRecords.decode(records.length === 0 ? undefined : records);
-  return { clock_ms, wall_ms, floor, sequences, changes, partition: Partition.decode(reader, true, queue_id) };
+  return { clock_ms, wall_ms, floor, sequences, changes, partition: decodePartition(reader, true, queue_id) };
 }
 
 /** Adds a moved partition to a Paxos group. */

@@ -3,13 +3,19 @@
 import type { AbortCommand } from '../../../../protocol/messages.js';
 import type { CommandContext } from '../../../queue/command.js';
 import type { LaneGroup } from '../../../queue/lanes/lane_group.js';
-import { withKnownHistory } from '../../../queue/lost_history.js';
 import type { Partition } from '../../../queue/partition.js';
 import { hasFeature } from '../../../queue/stored_levels.js';
-import { hasStayingLetter } from '../../../queue/tables/staying_letters.js';
 import { isUnfinished } from '../../../queue/unfinished.js';
 import { statusesOf } from '../../results/state/status.js';
-import { restart } from '../../workflows/state/restarts.js';
+import {
+  abortDead,
+  abortUnsettled,
+  redriveAborted,
+  redriveForFinalStep,
+  staysInGroup,
+} from '../../workflows/state/abort_requests.js';
+import { keepAbortForReturn } from '../../workflows/state/hooks.js';
+import { workflowsOf } from '../../workflows/state/slot.js';
 import { bringBack, leftUnhandled } from '../../workflows/state/unhandled.js';
 
 /** With `spares_dead`, an abort changes no dead letter and no message that has left its group unhandled. */
@@ -25,7 +31,7 @@ function abort(partition: Partition, group_id: number, command: Abort, now: Comm
   const { id, is_forced, spares_dead } = command;
   const only = group_id === 0 ? undefined : partition.laneGroup(group_id);
   const selected = only === undefined ? (partition.shared?.groups ?? []) : [only];
-  const late_in = is_forced ? [] : selected.filter((group) => group.workflows?.undos.isTooLate(group, id));
+  const late_in = is_forced ? [] : selected.filter((group) => workflowsOf(group)?.undos.isTooLate(group, id));
   if (!spares_dead) for (const group of late_in) redriveForFinalStep(partition, group, id, now);
   const others = selected.filter((group) => !late_in.includes(group));
   const unhandled_in = spares_dead ? [] : others.filter((group) => leftUnhandled(partition, group, id));
@@ -34,20 +40,20 @@ function abort(partition: Partition, group_id: number, command: Abort, now: Comm
   const is_open =
     late_in.length === 0 ? partition.isUnsettled(id) : others.some((group) => isUnfinished(partition, group, id));
   if (dead_in.length === 0 && !is_open) return 0;
-  const control = partition.useControl();
+  const sparse = partition.useSparse();
   const reason = command.reason.length === 0 ? null : now.locate(command.reason);
-  let is_first = control.abort(id, only, reason, is_forced);
+  let is_first = abortUnsettled(partition, only, id, { reason, is_forced });
   for (const group of dead_in) {
     const stays = staysInGroup(partition, group, id);
-    if (is_forced) group.workflows?.child_lifecycle.giveUp(group, id);
-    if (!control.of(group).markDead(id, reason, is_forced)) {
-      group.workflows?.aborts.repeat(group, id);
+    if (is_forced) workflowsOf(group)?.child_lifecycle.giveUp(group, id);
+    if (!abortDead(partition, group, id, { reason, is_forced })) {
+      workflowsOf(group)?.aborts.repeat(group, id);
       continue;
     }
     is_first = true;
     if (stays) redriveAborted(group, id, now);
-    else control.of(group).keepForReturn(id);
-    if (only === undefined) for (const { position } of partition.copiesOf(id)) control.aborted.add(position);
+    else keepAbortForReturn(partition, group, id);
+    if (only === undefined) for (const { position } of partition.copiesOf(id)) sparse.aborted.add(position);
   }
   return Number(is_first);
 }
@@ -62,28 +68,11 @@ function groupsWithDeadLetter(partition: Partition, id: number, now: CommandCont
   });
 }
 
-/**
- * Whether an abort may redrive a dead letter at once. A dead-letter queue may have a copy even of a letter that is still
- * here, and only an operator's redrive takes that back.
- */
-export function staysInGroup(partition: Partition, group: LaneGroup, id: number): boolean {
-  return partition.settings.dead_letter_queue === '' || hasStayingLetter(group, id);
-}
-
-/** Answers an abort that is too late. If the message has died in a final step, that step must now succeed or refuse. */
-export function redriveForFinalStep(partition: Partition, group: LaneGroup, id: number, now: CommandContext): void {
-  const is_dead = group.dead.firstWithId(id) !== undefined && !isUnfinished(partition, group, id);
-  if (is_dead && group.workflows?.undos.awaitsFinalStep(group, id) && staysInGroup(partition, group, id))
-    redriveAborted(group, id, now);
-}
-
-/** Redrives an aborted message. A failed replay leaves a second dead letter, but the clean-up must run only once. */
-export function redriveAborted(group: LaneGroup, id: number, now: CommandContext): void {
-  const letters = group.dead.withId(id);
-  for (const letter of letters) {
-    const is_last = letter === letters.at(-1);
-    if (is_last) group.outcomes.restoreError(letter, group.reasons.get(letter.position));
-    group.removeDeadLetter(letter, is_last, now.wall_ms);
-  }
-  if (!group.control?.isAborted(id)) restart(group, id, 0, now);
+/** Runs an abort whose sender knows that the message never began, so that the message can end as aborted. */
+function withKnownHistory<Result>({ sparse }: Partition, id: number, abort: () => Result): Result {
+  const was_marked = sparse?.may_have_run.delete(id) === true;
+  const result = abort();
+  // The message may have begun in a group that this abort leaves out.
+  if (was_marked) sparse?.may_have_run.add(id);
+  return result;
 }

@@ -11,6 +11,7 @@ import { purgeOneDelayed } from '../../../queue/purge.js';
 import { discardReady } from '../../../queue/purge_matching.js';
 import { hasOpenUndos } from '../../../queue/tables/undo_marks.js';
 import { isUnfinished } from '../../../queue/unfinished.js';
+import { workflowsOf } from '../../workflows/state/slot.js';
 import { applyAbort } from './abort.js';
 
 /** What happens to a message. Its undos may leave it out, and there is `nothing` to do if it has ended or been aborted. */
@@ -52,11 +53,10 @@ export function effectOn(partition: Partition, group_id: number, id: number, { a
   if (group_id === 0 && partition.groups.size === 0) return partition.isUnsettled(id) ? 'ends' : 'nothing';
   const groups = group_id === 0 ? [...partition.groups.values()] : [partition.group(group_id)];
   // A forced abort also ends the clean-up that an earlier abort has started.
-  const isAborted = (group: LeaseGroup): boolean =>
-    is_forced ? group.control?.isAborted(id) === true : group.isAbortRequested(id);
+  const isAborted = (group: LeaseGroup): boolean => (is_forced ? group.isAborted(id) : group.isAbortRequested(id));
   const open = groups.filter((group) => !isAborted(group) && hasMessage(partition, group, id));
   if (open.length === 0) return 'nothing';
-  return !is_forced && open.every((group) => group.workflows?.undos.isTooLate(group, id)) ? 'left_out' : 'ends';
+  return !is_forced && open.every((group) => workflowsOf(group)?.undos.isTooLate(group, id)) ? 'left_out' : 'ends';
 }
 
 /** Whether a group has yet to finish a message, or will get it after its delay. */

@@ -8,6 +8,7 @@ import { digestText } from '../../../queue/digests.js';
 import type { LaneGroup } from '../../../queue/lanes/lane_group.js';
 import type { Partition } from '../../../queue/partition.js';
 import type { MessageRef } from '../../../queue/tables/message_ref.js';
+import { dedupIdsOf } from './dedup_ids.js';
 import type { SeriesEnd } from './unique_ids.js';
 
 /** What the replacements of a send take out of the backlog. */
@@ -22,7 +23,7 @@ export interface Freed {
 export function findReplaceable(partition: Partition, message: SentMessage, wall_ms: number): SeriesEnd | undefined {
   // A row of an outbox that first replaced no message does not do so when it is sent again.
   if (message.row !== undefined && isStoredBeside(message.row.verdict)) return undefined;
-  const last = partition.control?.unique.findUnleased(message.dedup_digest);
+  const last = dedupIdsOf(partition)?.unique.findUnleased(message.dedup_digest);
   if (last === undefined || !partition.isUnsettled(last.id)) return undefined;
   // A replacement joins the end of the backlog, so constant sends would keep an overdue series from reaching a worker.
   const is_overdue = message.max_delay_ms >= 0 && wall_ms > last.first_ms + message.max_delay_ms;
@@ -76,7 +77,7 @@ export function replacedError({ queue, index }: Partition, replacement_id: numbe
 
 /** Throws `replacedError` if a message has been replaced by one that will still run. Only a master may call this. */
 export function checkNotReplaced(partition: Partition, id: number, group_id = 0): void {
-  const replacement_id = partition.control?.unique.replacementOf(id) ?? 0;
+  const replacement_id = dedupIdsOf(partition)?.unique.replacementOf(id) ?? 0;
   if (replacement_id !== 0 && partition.willRun(replacement_id, group_id))
     throw replacedError(partition, replacement_id);
 }

@@ -13,11 +13,12 @@ import { targetOf } from '../../../host/context.js';
 import type { LeaseGroup } from '../../../queue/lease_group.js';
 import type { Partition } from '../../../queue/partition.js';
 import { isStaying, stayingCount } from '../../../queue/tables/staying_letters.js';
+import { dedupIdsOf } from '../../dedup/state/dedup_ids.js';
 import { workIdOfCopy } from '../../identities/master/identities.js';
-import { renewalOf } from '../../identities/state/new_keys.js';
-import { redrivesOf } from '../../identities/state/redrive_counts.js';
+import { redrivesOf, renewalOf } from '../../identities/state/identities.js';
 import { readLastErrors } from '../../results/master/dead_letter_search.js';
 import { readNames } from '../../workflows/master/journal_reader.js';
+import { workflowsOf } from '../../workflows/state/slot.js';
 import type { Backlog, BacklogKind, BacklogTools } from './backlog.js';
 
 const DEAD_LETTERS: BacklogKind = {
@@ -38,7 +39,7 @@ export function deadLetterBacklog(tools: BacklogTools, source_partition: Partiti
   const removeThrough = async (position: number): Promise<void> => {
     const before = position + 1;
     const present = (): LeaseGroup | undefined => context.find(from)?.groups.get(group_id);
-    const has_details = present()?.workflows || present()?.staying_letters;
+    const has_details = workflowsOf(present()) || present()?.staying_letters;
     const command = has_details ? { before, is_forwarded: true } : { before };
     // One command may run out of steps before it has removed them all.
     do await context.apply(from, 'dead_letters', command);
@@ -57,7 +58,7 @@ export function deadLetterBacklog(tools: BacklogTools, source_partition: Partiti
     async read(partition, oldest) {
       const group = partition.group(group_id);
       const refs = oldest.filter((ref) => !isStaying(group, ref));
-      const failed_steps = refs.map(({ id }) => group.workflows?.journals.failedStepOf(group, id));
+      const failed_steps = refs.map(({ id }) => workflowsOf(group)?.journals.failedStepOf(group, id));
       const renewals = refs.map(({ id }) => renewalOf(group, id));
       const redrives = refs.map(({ id }) => redrivesOf(group, id));
       const [messages, errors, step_names, target] = await Promise.all([
@@ -84,15 +85,15 @@ export function deadLetterBacklog(tools: BacklogTools, source_partition: Partiti
           attempts,
           sent_at_ms,
           dedup_id,
-          content_hash: partition.control?.once.rows.get(id)?.content_hash,
+          content_hash: dedupIdsOf(partition)?.once.rows.get(id)?.content_hash,
           renewal: death.renewal,
           has_stable_key: stored.has_stable_key,
           work_id: stored.work_id,
           earlier: earlierOrigins(stored.origin),
           parent: stored.parent,
-          retry: partition.control?.ownRetriesOf(id),
+          retry: partition.sparse?.retries.get(id),
           failed_step: failed_steps[at] && step_names.shift(),
-          has_journal: group.workflows?.journals.get(group, id) !== undefined,
+          has_journal: workflowsOf(group)?.journals.get(group, id) !== undefined,
         };
         // A repetition must reach the same partition, which is the one that can recognize it.
         const index = (tenant || key) === '' ? id % target.partitions.length : partitionOfKey(target, tenant || key);

@@ -10,7 +10,8 @@ import type { LeaseGroup } from '../../../queue/lease_group.js';
 import type { Partition } from '../../../queue/partition.js';
 import type { MessageRef } from '../../../queue/tables/message_ref.js';
 import { contentOf, rootOf } from '../../identities/master/identities.js';
-import { renewalOf } from '../../identities/state/new_keys.js';
+import { renewalOf } from '../../identities/state/identities.js';
+import { workflowsOf } from '../../workflows/state/slot.js';
 import { firstRefs } from './backlog.js';
 import { type Inherited, withInheritance } from './inheritance.js';
 
@@ -75,7 +76,7 @@ async function readSenders(
     // The ack of an aborted message may come after its lease has ended.
     const ref = group.unsettled.get(id)?.ref ?? partition.copiesOf(id)[0];
     if (ref === undefined) continue;
-    const journals = group.workflows?.journals;
+    const journals = workflowsOf(group)?.journals;
     const journal = journals?.get(group, id);
     const continuations = (journal && journals?.continuationsOf(journal)) ?? 0;
     states.set(id, { continuations, renewal: renewalOf(group, id) });

@@ -14,6 +14,9 @@ import type { RecordReader } from '../../../host/record_reader.js';
 import { isRoutine, RETRY_PAUSE_MS } from '../../../host/upkeep/background.js';
 import type { Partition } from '../../../queue/partition.js';
 import { hasLettersToMove } from '../../../queue/tables/staying_letters.js';
+import { returningOf } from '../../returns/state/returning.js';
+import { workflowsOf } from '../../workflows/state/slot.js';
+import { waitingSendsOf } from '../state/waiting_sends.js';
 import { type Backlog, type BacklogTools, firstRefs, partitionKey } from './backlog.js';
 import { deadLetterBacklog } from './dead_letter_backlog.js';
 import { noticeBacklog } from './notice_backlog.js';
@@ -80,10 +83,10 @@ export class Forwarder {
 
   /** Starts moving the dead letters, waiting sends and notices of a partition that this replica leads, if it has any. */
   check(partition: Partition): void {
-    if (partition.waiting_sends.count > 0) {
-      for (const to of partition.waiting_sends.targets()) this.#start(waitingSendBacklog(this.tools, partition, to));
+    if (waitingSendsOf(partition).count > 0) {
+      for (const to of waitingSendsOf(partition).targets()) this.#start(waitingSendBacklog(this.tools, partition, to));
     }
-    for (const to of partition.control?.workflows?.children.senders.values() ?? []) {
+    for (const to of workflowsOf(partition)?.children.senders.values() ?? []) {
       if (to.notices.refs.count > 0) this.#start(noticeBacklog(this.tools, partition, to));
     }
     if (partition.settings.dead_letter_queue === '') return;
@@ -94,7 +97,7 @@ export class Forwarder {
 
   /** Like `check`, and also continues a redrive whose request has failed, or whose master has changed. */
   sweep(partition: Partition): void {
-    if (partition.returning.count > 0) this.#start(returnBacklog(this.tools, partition));
+    if (returningOf(partition).refs.count > 0) this.#start(returnBacklog(this.tools, partition));
     this.check(partition);
   }
 

@@ -10,6 +10,7 @@ import { targetOf } from '../../../host/context.js';
 import type { Partition } from '../../../queue/partition.js';
 import { LEASE_EXPIRED } from '../../results/master/reports.js';
 import { ChildFlag, type ChildSender, OUTCOME_BITS } from '../../workflows/state/children.js';
+import { workflowsOf } from '../../workflows/state/slot.js';
 import { Absence, type Backlog, type BacklogKind, type BacklogTools, partitionKey } from './backlog.js';
 
 const NOTICES: BacklogKind = {
@@ -33,7 +34,7 @@ export function noticeBacklog(tools: BacklogTools, source_partition: Partition, 
     from,
     queue: to.queue,
     target,
-    refsIn: ({ control }) => control?.workflows?.children.from(to)?.notices.refs,
+    refsIn: (partition) => workflowsOf(partition)?.children.from(to)?.notices.refs,
     async read(partition, refs) {
       const finding = has_failed ? tools.findUnlessDeleted(to.queue, queue_uid) : tools.knownQueue(to.queue, queue_uid);
       has_failed = true;

@@ -5,6 +5,7 @@ import { parseMessageId } from '../../../../protocol/queues/ids.js';
 import { decodeRecords } from '../../../../protocol/queues/many_headers.js';
 import { targetOf } from '../../../host/context.js';
 import type { Partition } from '../../../queue/partition.js';
+import { returningOf } from '../../returns/state/returning.js';
 import { type Backlog, type BacklogKind, type BacklogTools, partitionKey } from './backlog.js';
 
 const RETURNS: Pick<BacklogKind, 'warning' | 'routine_reasons'> = {
@@ -36,8 +37,9 @@ export function returnBacklog({ context, reader, findQueue }: BacklogTools, sour
     from,
     // The targets are known only once a batch has been read.
     queue: source_partition.queue.name,
-    refsIn: ({ returning }) => returning,
-    async read({ queue_id, control }, refs) {
+    refsIn: (partition) => returningOf(partition).refs,
+    async read(partition, refs) {
+      const { queue_id } = partition;
       const queues = new Map<string, QueueEntry | undefined>();
       const sends = new Map<string, ReturnSend>();
       const refused: number[] = [];
@@ -62,9 +64,9 @@ export function returnBacklog({ context, reader, findQueue }: BacklogTools, sour
         send.request.sequences.push(position);
       }
       for (const { request } of sends.values()) {
-        const hashes = request.sequences.map((position) => control?.returning_steps.get(position)?.name_hash ?? 0);
+        const hashes = request.sequences.map((position) => returningOf(partition).steps.get(position)?.name_hash ?? 0);
         if (hashes.some(Boolean)) request.from_step_hashes = hashes;
-        const renewals = request.sequences.map((position) => control?.returning_steps.get(position)?.renewal ?? 0);
+        const renewals = request.sequences.map((position) => returningOf(partition).steps.get(position)?.renewal ?? 0);
         if (renewals.some(Boolean)) request.renewals = renewals;
       }
       return {

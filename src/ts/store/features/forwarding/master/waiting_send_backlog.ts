@@ -5,6 +5,8 @@ import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
 import { decodeRecords } from '../../../../protocol/queues/many_headers.js';
 import { targetOf } from '../../../host/context.js';
 import type { Partition } from '../../../queue/partition.js';
+import { workflowsOf } from '../../workflows/state/slot.js';
+import { waitingSendsOf } from '../state/waiting_sends.js';
 import { type Backlog, type BacklogKind, type BacklogTools, partitionKey } from './backlog.js';
 
 const WAITING_SENDS: BacklogKind = {
@@ -27,8 +29,9 @@ export function waitingSendBacklog(tools: BacklogTools, source_partition: Partit
     from,
     queue: to.queue,
     target,
-    refsIn: ({ waiting_sends }) => waiting_sends.to(to)?.refs,
-    async read({ queue_id, control }, refs) {
+    refsIn: (partition) => waitingSendsOf(partition).to(to)?.refs,
+    async read(partition, refs) {
+      const { queue_id } = partition;
       const [messages, queue] = await Promise.all([
         tools.reader.read(queue_id, refs).then(decodeRecords),
         tools.knownQueue(to.queue, to.queue_uid),
@@ -36,7 +39,7 @@ export function waitingSendBacklog(tools: BacklogTools, source_partition: Partit
       // A restore gives an attempt to each send of its backup.
       for (const [at, message] of messages.entries()) message.may_have_run ||= refs[at]?.attempts === 1;
       const sequences = refs.map(({ position }) => position);
-      const children = control?.workflows?.spawned.childrenFrom(to, sequences[0] ?? 0);
+      const children = workflowsOf(partition)?.spawned.childrenFrom(to, sequences[0] ?? 0);
       const request = { waiting_source, messages, sequences, ...children };
       return {
         sends: [{ queue, index: to.partition, request }],

@@ -32,6 +32,7 @@ import { awaitsLateAck } from '../../../queue/settle.js';
 import type { MessageRef } from '../../../queue/tables/message_ref.js';
 import { followsRefusedAck, needsRefusalMark, sendsOfEachAck, takesLimitedSlot } from '../state/ack_with_sends.js';
 import type { TargetSends } from '../state/waiting_sends.js';
+import { waitingSendsOf } from '../state/waiting_sends.js';
 import { prepareFollowUps } from './follow_ups.js';
 import type { Forwarder } from './forwarder.js';
 
@@ -64,14 +65,14 @@ export async function proposeAckWithSends(
   const { unsettled } = group;
   const has_space = context.options.hasSpace(paxos_group) && context.hasStateSpace(paxos_group);
   // A queue that has used up its memory must still be able to drain, although all of its acks may have messages.
-  const has_memory = partition.waiting_sends.count < DRAINING_SENDS_MAX || context.memory.hasRoom(partition);
+  const has_memory = waitingSendsOf(partition).count < DRAINING_SENDS_MAX || context.memory.hasRoom(partition);
   const isOpen = (index: number): boolean =>
     unsettled.get(ids[index] ?? 0)?.lease === leases[index] || awaitsLateAck(group, leases[index] ?? 0);
   // The replicas check again. This check keeps the bodies of refused and repeated acks out of the log.
   const left_out = [...sends.keys()].filter((index) => {
     const messages = sends[index] ?? [];
     return (
-      messages.length > 0 && !(isOpen(index) && has_space && has_memory && partition.waiting_sends.hasRoom(messages))
+      messages.length > 0 && !(isOpen(index) && has_space && has_memory && waitingSendsOf(partition).hasRoom(messages))
     );
   });
   if (has_space && has_memory && left_out.some(isOpen)) context.queue_limits.refused(target.queue_uid, 'waiting_sends');
@@ -128,7 +129,7 @@ async function listSends(
   checkInteger('after', after, 0);
   const partition = context.partition(target);
   const found: { readonly ref: MessageRef; readonly to: TargetSends }[] = [];
-  for (const to of partition.waiting_sends.targets()) {
+  for (const to of waitingSendsOf(partition).targets()) {
     if (queue !== '' && to.queue !== queue) continue;
     let taken = 0;
     for (const ref of to.refs.from(after + 1)) {

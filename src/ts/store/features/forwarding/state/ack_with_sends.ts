@@ -1,13 +1,21 @@
 /** Applies acks that carry messages. The messages of an ack become waiting sends exactly if the ack applies. */
 
 import { assert } from '../../../../errors.js';
-import type { AckWithSendsCommand, ForwardedMessage, RefusedAck } from '../../../../protocol/messages.js';
+import type {
+  AckWithSendsCommand,
+  DropSendsCommand,
+  ForwardedMessage,
+  RefusedAck,
+} from '../../../../protocol/messages.js';
+import type { CommandTable } from '../../../host/partitions/command_call.js';
+import { recorded } from '../../../host/partitions/command_call.js';
 import type { CommandContext } from '../../../queue/command.js';
 import type { LeaseGroup } from '../../../queue/lease_group.js';
 import { settleLeases } from '../../../queue/settle.js';
 import { hasFeature } from '../../../queue/stored_levels.js';
 import { type Delivery, DeliveryState } from '../../../queue/tables/delivery.js';
 import type { WaitingSends } from './waiting_sends.js';
+import { waitingSendsOf } from './waiting_sends.js';
 
 /** The outcome of each ack. One that is refused for lack of room is not applied, and keeps its lease. */
 export interface AckOutcomes {
@@ -90,3 +98,14 @@ function markRefused(group: LeaseGroup, ack: RefusedAck): void {
   const delivery = group.unsettled.get(ack.id);
   if (delivery !== undefined && needsRefusalMark(group, ack)) delivery.is_ack_refused = true;
 }
+
+/** The commands of this feature. */
+export const FORWARDING_COMMANDS = {
+  ack_with_sends: (acks, { partition, partitions, group_id, now }) =>
+    ackWithSends(waitingSendsOf(partition), partition.group(group_id), acks, now, partitions.hasSpaceAt(now.level)),
+  forwarded({ target, through }, { partition }) {
+    assert(target !== undefined, 'the command names a target');
+    return waitingSendsOf(partition).removeThrough(target, through);
+  },
+  drop_sends: recorded<DropSendsCommand>((command, { partition }) => waitingSendsOf(partition).drop(command)),
+} satisfies CommandTable;

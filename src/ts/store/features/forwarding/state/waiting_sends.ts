@@ -6,8 +6,11 @@ import type { DropSendsCommand, ForwardedMessage, ForwardingTarget } from '../..
 import { decode, encode } from '../../../../protocol/messages.js';
 import { WAITING_SEND_LIMITS } from '../../../../protocol/queues/limits.js';
 import type { CommandContext } from '../../../queue/command.js';
+import { Slot } from '../../../queue/feature.js';
+import type { Partition } from '../../../queue/partition.js';
 import { type MessageRef, MessageSum, REF_BYTES } from '../../../queue/tables/message_ref.js';
-import { MessageTable, type RecordCopy, type Relocatable } from '../../../queue/tables/message_table.js';
+import type { NamedTable } from '../../../queue/tables/message_table.js';
+import { MessageTable, type RecordCopy, type Relocatable, TableId } from '../../../queue/tables/message_table.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 
 /** The size with which each target partition counts against `STATE_BYTES_MAX`. */
@@ -34,6 +37,10 @@ export class WaitingSends implements Relocatable {
   /** `owner` is the partition that holds the sends. */
   constructor(owner: { readonly end_position: number }) {
     this.#owner = owner;
+  }
+
+  *tables(): Generator<NamedTable> {
+    if (this.count > 0) yield { table: TableId.WAITING_SENDS, group_id: 0, refs: this };
   }
 
   get count(): number {
@@ -203,4 +210,11 @@ function sumOf(targets: Iterable<TargetSends>): MessageSum {
   const sum = new MessageSum();
   for (const { refs } of targets) sum.merge(refs.sum);
   return sum;
+}
+
+const SLOT = new Slot<WaitingSends>('forwarding');
+
+/** The messages that a partition has accepted for other partitions, and has not moved there yet. */
+export function waitingSendsOf(partition: Partition): WaitingSends {
+  return SLOT.of(partition) ?? SLOT.attach(partition, new WaitingSends(partition));
 }

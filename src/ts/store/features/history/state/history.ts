@@ -5,11 +5,12 @@
 
 import { PositionSet } from '../../../queue/collections/position_set.js';
 import { END_PRECISION_MS, RECORD_OVERHEAD_BYTES, STEP_MESSAGES_MAX } from '../../../queue/limits.js';
-import type { Partition } from '../../../queue/partition.js';
+import type { HistoryCut, Partition } from '../../../queue/partition.js';
 import type { StepBudget } from '../../../queue/step_budget.js';
 import { hasFeature } from '../../../queue/stored_levels.js';
 import type { EndLog } from '../../../queue/tables/end_log.js';
 import { type MessageRef, MessageSum } from '../../../queue/tables/message_ref.js';
+import { workflowsOf } from '../../workflows/state/slot.js';
 
 const NEVER = Number.POSITIVE_INFINITY;
 /** At level 2: maximum number of messages that one tick trims for their size. */
@@ -18,15 +19,6 @@ const TRIM_MESSAGES_MAX = 10 * STEP_MESSAGES_MAX;
 const TRIM_COST = 0.1;
 /** The cost in steps of releasing an end. */
 const RELEASE_COST = 0.02;
-
-/** The newest message that a limit has removed from a history before its time. */
-export interface HistoryCut {
-  /** A `HistoryLimit`. */
-  readonly limit: string;
-  readonly ended_ms: number;
-  /** The latest time at which any removed message had become ready. Below feature level 9, it is `ended_ms`. */
-  readonly ready_ms: number;
-}
 
 /** Returns the last cut of a history for as long as `history_ms` would have kept the removed message, and else null. */
 export function currentCut({ history_cut, settings }: Partition, wall_ms: number): HistoryCut | null {
@@ -56,7 +48,7 @@ export function historyBytes(partition: Partition): number {
   if (bytes === 0) return 0;
   for (const { outcomes, unsettled, blocked_keys } of partition.shared?.groups ?? [])
     bytes += outcomes.historyBytes(unsettled.count + blocked_keys);
-  return bytes + (partition.control?.workflows?.journals.ended_bytes ?? 0);
+  return bytes + (workflowsOf(partition)?.journals.ended_bytes ?? 0);
 }
 
 /** The oldest message of the history, if it became ready at or before `through_ms`. */
@@ -69,10 +61,10 @@ export function oldestInHistory(partition: Partition, through_ms = Number.POSITI
 
 /** Whether a tick would remove history that is older than `history_ms`, or release the end of a message. */
 export function hasOldHistory(partition: Partition, wall_ms: number): boolean {
-  const { settings, shared, control, history_end } = partition;
+  const { settings, shared, history_end } = partition;
   const through_ms = wall_ms - settings.history_ms;
   if (shared === null) return oldestInHistory(partition, through_ms) !== undefined;
-  if ((control?.workflows?.history.oldest_ms ?? NEVER) <= through_ms) return true;
+  if ((workflowsOf(partition)?.history.oldest_ms ?? NEVER) <= through_ms) return true;
   if ((oldestEndLog(partition)?.oldest_ms ?? NEVER) <= through_ms) return true;
   const [oldest] = removable(partition, readyThrough(partition, wall_ms));
   return oldest !== undefined && oldest.position < history_end;
@@ -95,7 +87,7 @@ export function trimHistory(
     trimFront(partition, bytes_max, ended_through_ms);
     return;
   }
-  const workflows = partition.control?.workflows;
+  const workflows = workflowsOf(partition);
   workflows?.history.release(ended_through_ms);
   let excess_bytes = bytes_max < 0 ? 0 : historyBytes(partition) - bytes_max;
   if (workflows && excess_bytes > 0 && shared.needed.count < messages.count) {
@@ -135,10 +127,11 @@ function readyThrough({ settings: { history_ms }, level }: Partition, wall_ms: n
 }
 
 /** The sets of the positions that must stay: a group needs or replays them, or their ends have not been released. */
-function keptSets({ shared, control }: Partition): PositionSet[] {
+function keptSets(partition: Partition): PositionSet[] {
+  const { shared } = partition;
   const logs = shared?.groups.flatMap(({ ends }) => (ends === null ? [] : [ends.positions, ends.unrecorded])) ?? [];
   const replays = shared?.groups.flatMap(({ filter }) => (filter?.unexamined.count ? filter.unexamined : [])) ?? [];
-  const workflows = control?.workflows?.history.positions;
+  const workflows = workflowsOf(partition)?.history.positions;
   // Removing a message may end a workflow. Without the copy, the effect of that would depend on the table's chunks.
   return [shared?.needed ?? [], workflows?.count ? new PositionSet().addAll(workflows) : [], replays, logs].flat();
 }

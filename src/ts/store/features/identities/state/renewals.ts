@@ -1,6 +1,5 @@
 /**
- * This folder holds what replays and redrives do in a queue with `stable_keys` (docs/internals/named-queues.md). This file
- * records which messages the option `new_keys` has renewed in a group.
+ * Records which messages the option `new_keys` has renewed in a group.
  */
 
 import { PositionSet } from '../../../queue/collections/position_set.js';

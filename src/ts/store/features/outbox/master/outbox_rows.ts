@@ -22,6 +22,7 @@ import type { QueueContext } from '../../../host/context.js';
 import type { StoredSend } from '../../../host/partitions/append.js';
 import type { Partition } from '../../../queue/partition.js';
 import { getsStableKey, outboxIdOf } from '../../identities/master/identities.js';
+import { outboxIdsOf } from '../state/feature.js';
 
 /** The `outbox_id` of a message that has none. */
 export const NO_OUTBOX_ID = new Uint8Array(0);
@@ -87,7 +88,7 @@ export function withOriginals(
   rows: readonly SourceRow[],
   response: StoredSend,
 ): StoredSend {
-  const outbox_ids = partition?.control?.outbox_ids;
+  const outbox_ids = partition && outboxIdsOf(partition);
   const verdicts = response.rows?.verdicts ?? [];
   if (!outbox_ids || !verdicts.includes(Verdict.duplicate)) return response;
   const ids = [...response.ids];

@@ -25,6 +25,7 @@ import { outboxIdOf } from '../../identities/master/identities.js';
 import { findByDedupId } from '../../results/master/status_methods.js';
 import { statusesOf } from '../../results/state/status.js';
 import { endsWait } from '../../workflows/state/signals.js';
+import { durableSourcesOf, outboxIdsOf } from '../state/feature.js';
 import { REMEMBERED_NUMBERS } from '../state/recent_verdicts.js';
 import { checkOutbox, commandOfAbort, outboxIdBytes } from './outbox_rows.js';
 import { checkDurableSource } from './source_check.js';
@@ -52,7 +53,7 @@ export async function sendControls(
   );
   checkOutbox(source);
   // This also makes sure that the partition has stored the sends whose messages the controls may name.
-  const highest = context.partition(target).durable_sources.admit(source, context.partition(target).queue.name);
+  const highest = durableSourcesOf(context.partition(target)).admit(source, context.partition(target).queue.name);
   const senders = new Senders(context, reader, target);
   const outbox_tag = hashOf(source.outbox);
   const targeted: Init<TargetedControl>[] = [];
@@ -70,14 +71,14 @@ export async function sendControls(
     targeted.push({ sequence: control.sequence, message_id: id, ...action });
   }
   const { repeated_through, outcomes } = await context.apply(target, 'controls', { source, controls: targeted });
-  const { verdicts } = context.partition(target).durable_sources;
+  const { verdicts } = durableSourcesOf(context.partition(target));
   const repeated = controls.flatMap(({ sequence }): ControlOutcome[] => {
     const first = sequence <= repeated_through ? verdicts.find(source.id, sequence) : undefined;
     return first === undefined
       ? []
       : [{ sequence, verdict: first.verdict, message_id: first.message_id, detail: '', outbox_id: '' }];
   });
-  const highest_now = context.partition(target).durable_sources.sequences.get(source.id) ?? Number.MAX_SAFE_INTEGER;
+  const highest_now = durableSourcesOf(context.partition(target)).sequences.get(source.id) ?? Number.MAX_SAFE_INTEGER;
   const described: ControlOutcome[] = [];
   for (const outcome of [...repeated, ...outcomes])
     described.push({ ...outcome, outbox_id: (await senders.of(outcome.message_id))?.outbox_id ?? '' });
@@ -134,7 +135,7 @@ function checkControls(controls: readonly RowControl[]): void {
 /** The id of the message that a control names in a partition, or 0. */
 function findTarget(context: QueueContext, target: QueueTarget, control: RowControl): number {
   if (control.dedup_id !== '') return findByDedupId(context, target, control) ?? 0;
-  const outbox_ids = control.outbox_id === '' ? undefined : context.partition(target).control?.outbox_ids;
+  const outbox_ids = control.outbox_id === '' ? undefined : outboxIdsOf(context.partition(target));
   return outbox_ids?.find(outboxIdBytes(control.outbox_id)) ?? control.message_id;
 }
 

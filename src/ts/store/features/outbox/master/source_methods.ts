@@ -4,6 +4,7 @@ import { admitInPartition, notesOf } from '../../../host/changes/change_admissio
 import type { QueueContext } from '../../../host/context.js';
 import type { RecordReader } from '../../../host/record_reader.js';
 import type { Handlers } from '../../../host/service.js';
+import { durableSourcesOf } from '../state/feature.js';
 import { sendControls } from './send_controls.js';
 
 /** The names of the methods of this file. */
@@ -14,7 +15,7 @@ export function sourceMethods(context: QueueContext, reader: RecordReader): Pick
   return {
     SendControls: (target, request) => sendControls(context, reader, target, request),
     ListSources(target, { id: wanted }) {
-      const { sequences } = context.partition(target).durable_sources;
+      const { sequences } = durableSourcesOf(context.partition(target));
       const ids = wanted === '' ? [...sequences.keys()] : [wanted].filter((id) => sequences.has(id));
       return { sources: ids.map((id) => ({ id, last_sequence: sequences.get(id) })) };
     },

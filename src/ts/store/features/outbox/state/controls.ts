@@ -5,20 +5,26 @@ import type {
   AbortCommand,
   ControlOutcome,
   ControlsCommand,
+  ForgetSourceCommand,
   SignalCommand,
   TargetedControl,
 } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { Verdict } from '../../../../protocol/queues/verdicts.js';
 import { StepKind } from '../../../../protocol/queues/workflows.js';
+import type { CommandTable } from '../../../host/partitions/command_call.js';
+import { recorded } from '../../../host/partitions/command_call.js';
 import type { CommandContext } from '../../../queue/command.js';
 import { LaneGroup } from '../../../queue/lanes/lane_group.js';
 import type { Partition } from '../../../queue/partition.js';
 import { isUnfinished } from '../../../queue/unfinished.js';
 import { applyAbort } from '../../aborts/state/abort.js';
+import { dedupIdsOf } from '../../dedup/state/dedup_ids.js';
 import { replacedError } from '../../dedup/state/replacements.js';
 import { type GroupStatus, statusesOf } from '../../results/state/status.js';
 import { applySignal, checkSignal, LATE } from '../../workflows/state/signals.js';
+import { workflowsOf } from '../../workflows/state/slot.js';
+import { durableSourcesOf } from './feature.js';
 import type { RowOutcome } from './recent_verdicts.js';
 
 /** The outcomes that show that a group has delivered a message, or no longer knows whether it has. */
@@ -42,7 +48,8 @@ export interface ControlsResult {
 export function applyControls(partition: Partition, command: ControlsCommand, now: CommandContext): ControlsResult {
   const { source } = command;
   assert(source !== undefined, 'a command of controls has a source');
-  const { durable_sources, queue } = partition;
+  const { queue } = partition;
+  const durable_sources = durableSourcesOf(partition);
   const repeated_through = durable_sources.admit(source, queue.name);
   const controls = command.controls.filter(({ sequence }) => sequence > repeated_through);
   for (const { signal } of controls) if (signal !== undefined) checkNotReplaying(partition, signal.id);
@@ -77,7 +84,7 @@ function applyControl(partition: Partition, control: TargetedControl, now: Comma
   const statuses = statusesOf(partition, message_id, now);
   // The master has found the target, so it has just ended and left the history.
   if (statuses.length === 0) return outcome(abort === undefined ? Verdict.message_finished : Verdict.too_late);
-  const replacement_id = partition.control?.runningReplacementOf(message_id) ?? 0;
+  const replacement_id = dedupIdsOf(partition)?.runningReplacementOf(message_id) ?? 0;
   if (replacement_id !== 0) return outcome(Verdict.refused, replacedError(partition, replacement_id).message);
   try {
     if (signal !== undefined) return outcome(signalAsOfRow(partition, signal, now));
@@ -112,7 +119,7 @@ function wasDelivered({ group, status }: GroupStatus): boolean {
   if (attempts > 0 || status.failures.length > 0 || DELIVERED_OUTCOMES.includes(status.outcome)) return true;
   // A redrive, a replay, a release and a wait set the attempts back.
   if (group instanceof LaneGroup && (group.isRedriven(position) || group.outcomes.summary(id))) return true;
-  return group?.unsettled.get(id) !== undefined || (group?.workflows?.journals.get(group, id)?.entries ?? 0) > 0;
+  return group !== undefined && (group.unsettled.has(id) || group.progressOf(id)?.has_begun === true);
 }
 
 /** Stores a signal as if it had come at the time of its row, and returns the verdict. */
@@ -132,8 +139,17 @@ function signalAsOfRow(partition: Partition, command: SignalCommand, now: Comman
 /** The deadline of the open wait for a signal, in each group that has one. */
 function openDeadlinesOf({ groups }: Partition, { id, name_hash }: SignalCommand): number[] {
   return [...groups.values()].flatMap((group) => {
-    const journals = group.workflows?.journals;
+    const journals = workflowsOf(group)?.journals;
     const entry = journals?.find(journals.get(group, id), name_hash);
     return entry?.kind === StepKind.signal && entry.is_open ? entry.time_ms : [];
   });
 }
+
+/** The commands of this feature. */
+export const OUTBOX_COMMANDS = {
+  controls: (command, { partition, now }) => applyControls(partition, command, now),
+  delete_source: (id, { partition }) => Number(durableSourcesOf(partition).delete(id)),
+  forget_source: recorded<ForgetSourceCommand>(({ id }, { partition }) =>
+    Number(durableSourcesOf(partition).delete(id)),
+  ),
+} satisfies CommandTable;

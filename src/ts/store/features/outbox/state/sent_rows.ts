@@ -8,6 +8,8 @@ import { Verdict } from '../../../../protocol/queues/verdicts.js';
 import type { CommandContext } from '../../../queue/command.js';
 import type { Partition } from '../../../queue/partition.js';
 import { applyAbort } from '../../aborts/state/abort.js';
+import { dedupIdsOf } from '../../dedup/state/dedup_ids.js';
+import { durableSourcesOf, outboxIdsOf } from './feature.js';
 import type { RowOutcome } from './recent_verdicts.js';
 
 /** Whether a message is a row that is sent again with its first verdict. The deduplication does not judge it again. */
@@ -16,10 +18,10 @@ export function hasVerdict({ row }: SentMessage): boolean {
 }
 
 /** The id of the message that a row which is sent again must not duplicate, 0 if that is unknown, or else undefined. */
-export function originalOfResent({ control }: Partition, { row, outbox_id }: SentMessage): number | undefined {
+export function originalOfResent(partition: Partition, { row, outbox_id }: SentMessage): number | undefined {
   if (row?.verdict === Verdict.duplicate) return 0;
   // A recovery may have stored the row without its number.
-  return row?.is_resent && outbox_id.length > 0 ? control?.outbox_ids?.find(outbox_id) : undefined;
+  return row?.is_resent && outbox_id.length > 0 ? outboxIdsOf(partition)?.find(outbox_id) : undefined;
 }
 
 /** When the `dedup_window_ms` of a new message begins. A row that is sent again does not restart it. */
@@ -47,8 +49,8 @@ export function finishRows(
   now: CommandContext,
 ): SentRows | undefined {
   if (messages[0]?.row === undefined && !source?.outbox) return undefined;
-  const replacing = new Set(replaced.map((id) => partition.control?.unique.successorOf(id)));
-  const { sequences, verdicts } = partition.durable_sources;
+  const replacing = new Set(replaced.map((id) => dedupIdsOf(partition)?.unique.successorOf(id)));
+  const { sequences, verdicts } = durableSourcesOf(partition);
   const highest = (source && sequences.get(source.id)) ?? 0;
   const outcomes = new Map<number, RowOutcome>();
   /** Any earlier message may belong to another sender, so only an abort's own row reaches it, after a check of the right. */

@@ -58,8 +58,7 @@ export async function planReplay(
   const { replay, last_purge } = group;
   const cut = currentCut(partition, context.now(context.paxosGroupOf(target)).wall_ms);
   const oldest_purged = only_purged ? partition.messages.get(replay.purgedFrom(0).first) : undefined;
-  const leftOut = (): number =>
-    replay.leftOutFrom(partition.positionSince(since_ms), only_skipped, Number(new_keys)).count;
+  const leftOut = (): number => replay.leftOutFrom(partition.positionSince(since_ms), only_skipped, new_keys).count;
   return {
     is_started: hasRecordForGroup(context, target, change, 'replay'),
     history_cut_by: cut?.limit,
@@ -96,14 +95,14 @@ async function countReplayed(partition: Partition, group: LaneGroup, request: Re
   const { replay, entry, filter, last_purge } = group;
   const from = partition.positionSince(since_ms);
   if (!only_purged) {
-    const replayed = replay.positionsFrom(from, only_skipped, Number(new_keys));
+    const replayed = replay.positionsFrom(from, only_skipped, new_keys);
     return filter === null && !only_skipped
       ? replayed.count
       : estimate(partition, replayed, (ref) => group.accepts(ref));
   }
   if (purge_id !== 0 && purge_id !== last_purge?.id) return 0;
   const staying = (purge_id !== 0 && last_purge?.earlier) || new PositionSet();
-  const delayed_count = partition.control?.purged_delays.of(entry.group_id)?.without(staying).count ?? 0;
+  const delayed_count = partition.sparse?.purged_delays.of(entry.group_id)?.without(staying).count ?? 0;
   const isRestored = ({ position }: MessageRef): boolean => replay.wouldRestore(position);
   return delayed_count + (await estimate(partition, replay.purgedFrom(from).deleteAll(staying), isRestored));
 }

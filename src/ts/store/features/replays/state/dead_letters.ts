@@ -6,22 +6,30 @@ import type { CommandContext } from '../../../queue/command.js';
 import { LaneGroup } from '../../../queue/lanes/lane_group.js';
 import type { LeaseGroup } from '../../../queue/lease_group.js';
 import { isLostLetter } from '../../../queue/lost_history.js';
+import type { Partition } from '../../../queue/partition.js';
 import type { StepBudget } from '../../../queue/step_budget.js';
 import { hasFeature } from '../../../queue/stored_levels.js';
 import type { MessageRef } from '../../../queue/tables/message_ref.js';
 import { isStaying } from '../../../queue/tables/staying_letters.js';
 import { hasOpenUndos } from '../../../queue/tables/undo_marks.js';
-import { renewRedriven } from '../../identities/state/new_keys.js';
+import { keepAbortForReturn } from '../../workflows/state/hooks.js';
 import { restart } from '../../workflows/state/restarts.js';
+import { workflowsOf } from '../../workflows/state/slot.js';
+import { renewRedriven } from './replayed.js';
 
 /** Removes the dead letters that a command selects, as far as its steps go. */
-export function removeDeadLetters(group: LeaseGroup, command: DeadLetterCommand, now: CommandContext): StepCounts {
+export function removeDeadLetters(
+  partition: Partition,
+  group: LeaseGroup,
+  command: DeadLetterCommand,
+  now: CommandContext,
+): StepCounts {
   const { redrive, is_forwarded, from_step_hash, renewal } = command;
   const { selected, ...passed } = select(group, command, now.steps());
   // Redriven messages of one key keep the order in which they died.
   selected.sort((one, other) => one.position - other.position);
-  if (is_forwarded) for (const { id } of selected) group.workflows?.forwarded(group, id);
-  if (is_forwarded) for (const { id } of selected) group.control?.keepForReturn(id);
+  if (is_forwarded) for (const { id } of selected) workflowsOf(group)?.forwarded(group, id);
+  if (is_forwarded) for (const { id } of selected) keepAbortForReturn(partition, group, id);
   if (redrive && group instanceof LaneGroup && hasFeature(now.level, 'complete_returns'))
     for (const ref of selected) group.outcomes.restoreError(ref, group.reasons.get(ref.position));
   if (redrive && group instanceof LaneGroup) group.redrives.reblockForRedrive(selected);

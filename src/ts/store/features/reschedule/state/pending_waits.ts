@@ -1,20 +1,23 @@
 /** Finds and ends the waits that only time would end: delays, backoffs, sleeps and timeouts. */
 
-import type { PendingWait } from '../../../../protocol/messages.js';
+import type { PendingWait, RescheduleCommand } from '../../../../protocol/messages.js';
 import { StepKind } from '../../../../protocol/queues/workflows.js';
+import type { CommandTable } from '../../../host/partitions/command_call.js';
+import { recorded } from '../../../host/partitions/command_call.js';
 import type { CommandContext } from '../../../queue/command.js';
 import type { LeaseGroup } from '../../../queue/lease_group.js';
 import type { Partition } from '../../../queue/partition.js';
 import { hasFeature } from '../../../queue/stored_levels.js';
 import { type Delivery, DeliveryState } from '../../../queue/tables/delivery.js';
 import type { Entry } from '../../workflows/state/journal_rows.js';
+import { workflowsOf } from '../../workflows/state/slot.js';
 import { rescheduleMessage } from './reschedule.js';
 
 /** The `due_ms` of each pending wait of an unsettled message. */
 export function deadlinesOf(group: LeaseGroup, delivery: Delivery, wall_ms: number): number[] {
   const { id, is_suspended } = delivery;
   // Any signal wakes a workflow, whose sleep is then still pending.
-  const entries = is_suspended ? group.workflows?.journals.waitsOf(group, id) : openEntriesOf(group, id);
+  const entries = is_suspended ? workflowsOf(group)?.journals.waitsOf(group, id) : openEntriesOf(group, id);
   const deadlines = (entries ?? []).map(({ time_ms }) => time_ms).filter((ms) => ms > wall_ms && Number.isFinite(ms));
   return isInBackoff(delivery) ? [delivery.due_ms, ...deadlines] : deadlines;
 }
@@ -41,8 +44,8 @@ function endWait(partition: Partition, { group_id, id, due_ms }: PendingWait, no
   }
   const entry = openEntriesOf(group, id).find(({ time_ms }) => time_ms === due_ms);
   if (entry === undefined) return false;
-  group.workflows?.journals.entries.putEntry({ ...entry, time_ms: Math.min(due_ms, now.wall_ms) });
-  group.workflows?.wake(group, id);
+  workflowsOf(group)?.journals.entries.putEntry({ ...entry, time_ms: Math.min(due_ms, now.wall_ms) });
+  workflowsOf(group)?.wake(group, id);
   return true;
 }
 
@@ -53,7 +56,7 @@ export function isInBackoff({ state, is_suspended }: Delivery): boolean {
 
 /** The waits, invokes and backoffs of steps that a journal has not finished. */
 function openEntriesOf(group: LeaseGroup, id: number): Entry[] {
-  const journals = group.workflows?.journals;
+  const journals = workflowsOf(group)?.journals;
   const journal = journals?.get(group, id);
   if (journals === undefined || journal === undefined || journal.entries === journal.finished) return [];
   // A single open entry is usually the last wait, which needs no search.
@@ -61,3 +64,10 @@ function openEntriesOf(group: LeaseGroup, id: number): Entry[] {
   const candidates = last?.is_open ? [last] : journals.entries.entriesOf(journal);
   return candidates.filter(({ is_open, kind }) => is_open && kind !== StepKind.spawn);
 }
+
+/** The commands of this feature. The id 0 ends many waits, for a test that skips time. */
+export const RESCHEDULE_COMMANDS = {
+  reschedule: recorded<RescheduleCommand>((command, { partition, group_id, now }) =>
+    command.id === 0 ? endWaits(partition, command.waits, now) : rescheduleMessage(partition, command, group_id, now),
+  ),
+} satisfies CommandTable;

@@ -62,7 +62,7 @@ function moveDelay(partition: Partition, delayed: MessageRef, due_ms: number, { 
     return;
   }
   partition.delayed.add(moved);
-  const purged_delays = partition.control?.purged_delays;
+  const purged_delays = partition.sparse?.purged_delays;
   const purgers = purged_delays?.take(delayed.position) ?? [];
   purged_delays?.mark(moved.position, purgers);
   followPurged(purgers, delayed.position, moved.position);

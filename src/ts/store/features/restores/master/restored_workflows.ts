@@ -12,6 +12,7 @@ import type { LeaseGroup } from '../../../queue/lease_group.js';
 import type { Partition } from '../../../queue/partition.js';
 import { DeliveryState } from '../../../queue/tables/delivery.js';
 import { isUnfinished } from '../../../queue/unfinished.js';
+import { workflowsOf } from '../../workflows/state/slot.js';
 
 const START: JournalPlace = { queue_uid: 0, queue_id: 0, group_id: 0, id: 0 };
 
@@ -75,12 +76,12 @@ function hasOnlyWaited(group: LeaseGroup, id: number, wall_ms: number): boolean 
   const delivery = group.unsettled.get(id);
   if (delivery?.state !== DeliveryState.BACKOFF || !delivery.is_on_wall_clock || delivery.due_ms <= wall_ms)
     return false;
-  const waits = group.workflows?.journals.waitsOf(group, id) ?? [];
+  const waits = workflowsOf(group)?.journals.waitsOf(group, id) ?? [];
   return waits.length > 0 && waits.every(({ kind }) => TIMED_OR_SIGNALLED.includes(kind));
 }
 
 function* messagesWithJournal(partition: Partition, group: LeaseGroup, first_id: number): Generator<Candidate> {
-  const journals = group.workflows?.journals.by_group.get(group.entry.group_id);
+  const journals = workflowsOf(group)?.journals.by_group.get(group.entry.group_id);
   // A held group runs no step, so every entry is from the old cluster. A signal alone makes an empty journal.
   for (const { key: id, entries } of journals?.range(first_id) ?? [])
     yield { id, may_have_run: entries > 0 || partition.mayHaveRun(id) };
@@ -89,8 +90,8 @@ function* messagesWithJournal(partition: Partition, group: LeaseGroup, first_id:
 /** Nothing tells a workflow that has not begun from a plain message. Undos need `stable_keys`, so other queues are left out. */
 function* messagesWithoutJournal(partition: Partition, group: LeaseGroup, first_id: number): Generator<Candidate> {
   if (!partition.settings.stable_keys) return;
-  for (const id of partition.control?.may_have_run.from(first_id) ?? [])
-    yield { id, may_have_run: group.workflows?.journals.get(group, id) === undefined };
+  for (const id of partition.sparse?.may_have_run.from(first_id) ?? [])
+    yield { id, may_have_run: workflowsOf(group)?.journals.get(group, id) === undefined };
 }
 
 /** The lease groups that do not lie before `from`, in order, each with the place at which it begins. */
@@ -99,7 +100,7 @@ function groupsFrom(
   from: JournalPlace,
 ): { partition: Partition; group: LeaseGroup; place: JournalPlace }[] {
   const found = [...partitions]
-    .filter(({ control }) => control !== null)
+    .filter(({ sparse }) => sparse !== null)
     .flatMap((partition) =>
       Array.from(partition.groups, ([group_id, group]) => {
         const place = { queue_uid: partition.queue.queue_uid, queue_id: partition.queue_id, group_id, id: 0 };

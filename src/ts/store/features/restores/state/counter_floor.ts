@@ -7,12 +7,13 @@
 
 import type { Feature } from '../../../host/state/feature.js';
 import type { LeaseGroup } from '../../../queue/lease_group.js';
-import { markMayHaveRun } from '../../../queue/lost_history.js';
 import type { Partition } from '../../../queue/partition.js';
 import { levelOf } from '../../../queue/stored_levels.js';
 import { DeliveryState } from '../../../queue/tables/delivery.js';
 import type { MessageTable } from '../../../queue/tables/message_table.js';
 import { SectionReader, SectionWriter } from '../../../shared/sections.js';
+import { returningOf } from '../../returns/state/returning.js';
+import { markMayHaveRun } from './lost_time.js';
 
 /** Raised counters count from the start of the year 2024. */
 export const EPOCH_MS = 1_704_067_200_000;
@@ -70,7 +71,7 @@ export function skipCounters(partition: Partition, raise: (counter: number) => n
  */
 export function renumberOutgoing(partition: Partition): void {
   for (const group of partition.groups.values()) renumber(partition, group.dead, group.reasons, group);
-  renumber(partition, partition.returning, partition.control?.returning_steps.refs);
+  renumber(partition, returningOf(partition).refs, returningOf(partition).steps.refs);
 }
 
 /** `details` has further references at some of the positions of `table`, and so may the placeholders of `group`. */
@@ -89,11 +90,11 @@ function renumber(partition: Partition, table: MessageTable, details?: MessageTa
 }
 
 /** Makes the messages in flight ready again, unless they were aborted, and all receipts void. Attempts stay counted. */
-function endLeases({ unsettled, leases, control }: LeaseGroup, last_lease: number): void {
+function endLeases({ unsettled, leases, aborts }: LeaseGroup, last_lease: number): void {
   for (const delivery of unsettled.values()) {
     if (delivery.state === DeliveryState.IN_FLIGHT) unsettled.setState(delivery, DeliveryState.WAITING);
     delivery.lease = 0;
-    control?.endIfAborted(delivery.id);
+    aborts?.endIfAborted(delivery.id);
   }
   leases.skipThrough(last_lease);
 }

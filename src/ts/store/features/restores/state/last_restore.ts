@@ -7,18 +7,13 @@
  */
 
 import type { Feature } from '../../../host/state/feature.js';
+import type { RestoreHold } from '../../../queue/command.js';
 import { levelOf } from '../../../queue/stored_levels.js';
 import { SectionReader, SectionWriter } from '../../../shared/sections.js';
 
 export const END_RESTORE_HOLD_KIND = 91;
 const VERSION = 1;
 const HEADER_BYTES = 2;
-
-/** While a Paxos group has this hold, it delivers nothing, runs no schedule, ends no wait and expires no message. */
-export interface RestoreHold {
-  /** The wall time that the Paxos group had reached in the old cluster. */
-  readonly since_ms: number;
-}
 
 /** What a Paxos group remembers of its last restore or recovery. */
 export interface LastRestore {

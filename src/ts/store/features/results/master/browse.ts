@@ -12,6 +12,7 @@ import type { LeaseGroup } from '../../../queue/lease_group.js';
 import type { Partition } from '../../../queue/partition.js';
 import { Delivery, DeliveryState } from '../../../queue/tables/delivery.js';
 import type { MessageRef } from '../../../queue/tables/message_ref.js';
+import { workflowsOf } from '../../workflows/state/slot.js';
 import { type MessageStatus, statusOf, statusOfDeadLetter } from '../state/status.js';
 import { searchDeadLetters } from './dead_letter_search.js';
 import { listFinished } from './finished.js';
@@ -112,7 +113,7 @@ function select(
       const ref = refInState(each, state);
       if (ref === undefined || !isSelected(ref)) continue;
       if (wait_hash !== 0) {
-        const journals = group?.workflows?.journals;
+        const journals = workflowsOf(group)?.journals;
         scanned += JOURNAL_COST + ENTRY_COST * ((group && journals?.get(group, ref.id)?.entries) ?? 0);
         if (!waitsAt(group, ref.id, wait_hash)) continue;
       }
@@ -131,7 +132,8 @@ export function refInState(each: MessageRef | Delivery, state: string): MessageR
 
 /** Whether the workflow of a message waits at the step whose name has this hash. */
 export function waitsAt(group: LeaseGroup | undefined, id: number, wait_hash: number): boolean {
-  return group?.workflows?.journals.waitsOf(group, id).some(({ name_hash }) => name_hash === wait_hash) === true;
+  const waits = group && workflowsOf(group)?.journals.waitsOf(group, id);
+  return waits?.some(({ name_hash }) => name_hash === wait_hash) === true;
 }
 
 /** The status of the message that the listing of a state has at a position, if it has one. */

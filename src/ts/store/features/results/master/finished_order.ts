@@ -56,15 +56,15 @@ export function refAt({ messages, delayed }: Partition, position: number): Messa
 }
 
 function* notDuePlaces(
-  { delayed, control }: Partition,
+  { delayed, sparse }: Partition,
   group: LaneGroup,
   after: number,
   descending: boolean,
 ): Generator<Place> {
-  if (!group.control?.aborted_delay_count && control?.purged_delays.of(group.entry.group_id) === undefined) return;
+  if (!group.aborts?.delayed_count && sparse?.purged_delays.of(group.entry.group_id) === undefined) return;
   const start = descending ? (after || LAST) - 1 : after + 1;
   for (const { id, position } of delayed.table.select(start, descending ? -1 : 1, NO_POSITIONS, false)) {
-    const has_ended = group.hasPurgedDelayed(position) || group.control?.isAborted(id);
+    const has_ended = group.hasPurgedDelayed(position) || group.isAborted(id);
     yield { time_ms: NOT_DUE_MS, cursor: position, position: has_ended ? position : 0 };
   }
 }
@@ -119,11 +119,11 @@ function startOf(
 }
 
 /** A set that has the first position of every message with an outcome, if the group has such a set. */
-function indexOf({ shared, control }: Partition, group: LaneGroup, outcome: string): PositionSet | undefined {
+function indexOf({ shared, sparse }: Partition, group: LaneGroup, outcome: string): PositionSet | undefined {
   const { purged, expired, skipped } = group.outcomes.bulk;
   const indexes: Readonly<Record<string, PositionSet>> = {
-    aborted: group.control?.aborted ?? NO_POSITIONS,
-    replaced: control?.replaced ?? NO_POSITIONS,
+    aborted: group.sparse?.aborted ?? NO_POSITIONS,
+    replaced: sparse?.replaced ?? NO_POSITIONS,
     // These sets lack the messages that have ended after a redrive.
     ...(shared?.redriven.count === 0 && { purged, expired, skipped }),
   };

@@ -269,7 +269,7 @@ export class OutcomeWaits {
     settled.add(id);
     const partition = this.#context.find(target);
     // The tick that expires a message, or the lease of an aborted one, may also remove it from the history.
-    if (partition === undefined || (group.settings.retention_ms === 0 && !group.control?.isAborted(id))) return;
+    if (partition === undefined || (group.settings.retention_ms === 0 && !group.isAborted(id))) return;
     const reports = this.#reporter.reportAll(partition, id);
     const outcome = outcomeIn(reports, target);
     if (outcome === 'expired' || outcome === 'aborted') message.last = reports;

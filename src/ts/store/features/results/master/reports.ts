@@ -24,6 +24,7 @@ import type { LeaseGroup } from '../../../queue/lease_group.js';
 import type { Partition } from '../../../queue/partition.js';
 import type { RecordLocation } from '../../../queue/tables/message_ref.js';
 import { isRecorded, type StepRecords, stepRecordsOf } from '../../workflows/master/current_steps.js';
+import { workflowsOf } from '../../workflows/state/slot.js';
 import { versionOf } from '../../workflows/state/versions.js';
 import { type MessageStatus, statusesOf } from '../state/status.js';
 import { withoutContent } from './without_content.js';
@@ -72,12 +73,13 @@ export class Reporter {
     }
     if (group !== undefined && status.state !== 'settled' && status.outcome !== 'acknowledged')
       local = { ...local, progress: this.#context.holders.progressOf(group, id) };
-    const parent = group?.workflows?.parentOf(group, id);
+    const workflows = workflowsOf(group);
+    const parent = group && workflows?.parentOf(group, id);
     const children = parent && { total: parent.total, acknowledged: parent.acknowledged, failed: parent.failed };
-    const awaited = group?.workflows?.awaitedChildrenOf(group, id);
-    const undos = group?.workflows?.undos.statusOf(group, id);
-    const journal = group?.workflows?.journals.get(group, id);
-    const version = journal && group?.workflows ? versionOf(group.workflows.journals, journal) : undefined;
+    const awaited = group && workflows?.awaitedChildrenOf(group, id);
+    const undos = group && workflows?.undos.statusOf(group, id);
+    const journal = group && workflows?.journals.get(group, id);
+    const version = journal && workflows ? versionOf(workflows.journals, journal) : undefined;
     const steps = stepRecordsOf(group, id);
     const postponed = (status.waiting_for === 'delay' && group?.unsettled.get(id)?.is_postponed) || undefined;
     return { group_id: group?.entry.group_id ?? 0, status, local, children, awaited, undos, version, postponed, steps };
@@ -129,7 +131,7 @@ export class Reporter {
       const { state, ref, outcome, waiting_for, due_ms, failures, errors_omitted, note, reason = null } = status;
       const errors = failures.map(({ attempt, at_ms, location }) => ({ attempt, at_ms, reason: errorAt(location) }));
       const { abort_requested, replaced_by, started_ms, finished_ms, blocked_by, blocks_key } = status;
-      const control = { abort_requested, replaced_by, started_ms, finished_ms, blocked_by, blocks_key };
+      const facts = { abort_requested, replaced_by, started_ms, finished_ms, blocked_by, blocks_key };
       const names = steps && { waiting_step: nameAt(steps.waiting_step), failed_step: nameAt(steps.failed_step) };
       const last_error = status.is_history_lost ? HISTORY_LOST : errorAt(reason);
       const result = status.result === null ? undefined : contents.get(status.result);
@@ -155,7 +157,7 @@ export class Reporter {
           dead_children: awaited?.dead,
           replaced_children: awaited?.replaced,
           journal: names ? { ...journals[at], ...names } : journals[at],
-          ...control,
+          ...facts,
           ...local,
         },
       };

@@ -25,6 +25,7 @@ import type { RecordReader } from '../../../host/record_reader.js';
 import type { Handlers } from '../../../host/service.js';
 import type { Partition } from '../../../queue/partition.js';
 import { endMatching } from '../../aborts/master/end_matching.js';
+import { dedupIdsOf } from '../../dedup/state/dedup_ids.js';
 import { checkNotReplaced } from '../../dedup/state/replacements.js';
 import type { Forwarder } from '../../forwarding/master/forwarder.js';
 import { returnMessages } from '../../returns/master/returner.js';
@@ -242,7 +243,7 @@ export function findByDedupId(
   return (
     ids.find((each) => partition.willRun(each)) ??
     ids.find((each) => statusesOf(partition, each, now).length > 0) ??
-    partition.control?.earlier.findLast(digest) ??
+    dedupIdsOf(partition)?.earlier.findLast(digest) ??
     ids[0]
   );
 }

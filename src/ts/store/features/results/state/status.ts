@@ -5,19 +5,16 @@ import type { Times } from '../../../queue/command.js';
 import { tenantOf } from '../../../queue/lanes/lane.js';
 import { LaneGroup } from '../../../queue/lanes/lane_group.js';
 import type { LeaseGroup } from '../../../queue/lease_group.js';
-import { hasLostHistory, isLostLetter } from '../../../queue/lost_history.js';
+import { isLostLetter } from '../../../queue/lost_history.js';
+import type { MessageCopies } from '../../../queue/outcome.js';
+import { endedStatus, settledStatus } from '../../../queue/outcome.js';
 import type { Partition } from '../../../queue/partition.js';
 import { type Delivery, DeliveryState } from '../../../queue/tables/delivery.js';
 import type { MessageRef, RecordLocation } from '../../../queue/tables/message_ref.js';
-import { BULK_OUTCOMES, type Failure } from '../../../queue/tables/outcomes.js';
+import type { Failure } from '../../../queue/tables/outcomes.js';
 import { NO_DEADLINE } from '../../../queue/tables/unsettled.js';
-
-/** The references that a partition has for one message id. */
-export interface MessageCopies {
-  readonly delayed: MessageRef | undefined;
-  /** In the order of their positions. All but the first come from redrives. */
-  readonly shared: readonly MessageRef[];
-}
+import { dedupIdsOf } from '../../dedup/state/dedup_ids.js';
+import { workflowsOf } from '../../workflows/state/slot.js';
 
 type ReadyReason = 'key' | 'tenant' | 'pause' | 'concurrency' | 'worker';
 
@@ -79,12 +76,6 @@ export function statusesOf(partition: Partition, id: number, now: Times): GroupS
   return groups.map((group, at) => ({ group, status: statuses[at] ?? forgotten }));
 }
 
-/** The outcome of a message that a group has finished. Undefined if the partition's tables do not have it. */
-export function lastOutcomeOf(partition: Partition, group: LeaseGroup, id: number): MessageOutcome | undefined {
-  const copies = { delayed: partition.delayed.table.firstWithId(id), shared: partition.copiesOf(id) };
-  return (endedStatus(partition, group, id, copies) ?? settledStatus(group, id, copies.shared))?.outcome;
-}
-
 /** The status of one of a group's dead letters, whatever has happened to a replay of its message. */
 export function statusOfDeadLetter(group: LeaseGroup | undefined, dead: MessageRef): MessageStatus {
   return withDetails(group, deadStatus(group, dead), dead);
@@ -105,7 +96,10 @@ export function statusOf(
   const ended = endedStatus(partition, group, id, copies);
   const unsettled = ended === undefined ? unsettledStatus(partition, group, id, copies, now) : undefined;
   if (unsettled !== undefined) return withDetails(group, unsettled);
-  const settled = ended ?? settledStatus(group, id, copies.shared);
+  const replaced = ended?.outcome === 'replaced' && {
+    replaced_by: dedupIdsOf(partition)?.unique.replacementOf(id) ?? 0,
+  };
+  const settled = ended ? { ...ended, ...replaced } : settledStatus(group, id, copies.shared);
   if (dead === undefined) return settled && withDetails(group, settled);
   // A replay leaves the dead letter in its list, but can give the message another outcome.
   const is_replayed =
@@ -134,16 +128,17 @@ function withDetails(group: LeaseGroup | undefined, progress: Progress, dead?: M
   }
   const [note, result] = has_result ? [summary.note, summary.location] : [ResultNote.NONE, null];
   const errors_omitted = summary?.errors_omitted ?? false;
-  return { failures, errors_omitted, note, result, ...controlDetails(group, progress), ...progress };
+  return { failures, errors_omitted, note, result, ...abortAndTimes(group, progress), ...progress };
 }
 
 /** The part of a status that comes from the group's aborts and times. */
-function controlDetails(group: LeaseGroup | undefined, { ref, state, outcome }: Progress): Partial<MessageStatus> {
-  const abort = outcome === 'dead_lettered' ? undefined : group?.control?.aborts.get(ref.id);
+function abortAndTimes(group: LeaseGroup | undefined, { ref, state, outcome }: Progress): Partial<MessageStatus> {
+  const abort = outcome === 'dead_lettered' ? undefined : group?.aborts?.rows.get(ref.id);
   // The row of any other message is that of an earlier attempt, or from before a replay.
   const has_times = state === 'in_flight' || outcome === 'acknowledged' || outcome === 'dead_lettered' || abort;
-  const times = has_times ? group?.control?.times.get(ref.id) : undefined;
-  const caught = outcome === undefined && group?.isAbortRequested(ref.id) && group.workflows?.aborts.of(group, ref.id);
+  const times = has_times ? group?.sparse?.times.get(ref.id) : undefined;
+  const caught =
+    outcome === undefined && group?.isAbortRequested(ref.id) && workflowsOf(group)?.aborts.of(group, ref.id);
   return {
     ...(outcome === 'dead_lettered' && group?.isAbortRequested(ref.id) && { abort_requested: true }),
     ...(caught && { abort_requested: true, reason: caught.length > 0 ? caught : undefined }),
@@ -153,27 +148,6 @@ function controlDetails(group: LeaseGroup | undefined, { ref, state, outcome }: 
     }),
     ...(times && { started_ms: times.started_ms, finished_ms: times.finished_ms }),
   };
-}
-
-/** The status of a message that an abort or a later send has ended, or a purge before it was due. */
-function endedStatus(
-  partition: Partition,
-  group: LeaseGroup | undefined,
-  id: number,
-  { delayed, shared }: MessageCopies,
-): Progress | undefined {
-  const { control } = partition;
-  const ref = delayed ?? shared[0];
-  if (control === null || ref === undefined || group?.unsettled.get(id) !== undefined) return undefined;
-  const abort = group?.control?.aborts.get(id);
-  // Such a message becomes the dead letter `history_lost` when it is due.
-  if (abort !== undefined && delayed !== undefined && hasLostHistory(partition, id)) return undefined;
-  if (abort?.awaits_redrive === 0 || (group === undefined && control.aborted.has(ref.position))) {
-    return { state: 'settled', ref: { ...ref, attempts: abort?.attempts ?? 0 }, outcome: 'aborted' };
-  }
-  if (delayed && group?.hasPurgedDelayed(delayed.position)) return { state: 'settled', ref, outcome: 'purged' };
-  const replaced_by = control.unique.replacementOf(id);
-  return replaced_by === 0 ? undefined : { state: 'settled', ref, outcome: 'replaced', replaced_by };
 }
 
 function unsettledStatus(
@@ -202,8 +176,9 @@ function unsettledStatus(
   }
   const due_ms = delivery.is_on_wall_clock ? delivery.due_ms : now.wall_ms + delivery.due_ms - now.clock_ms;
   if (delivery.state === DeliveryState.IN_FLIGHT) return { state: 'in_flight', ref, due_ms };
-  if (group.workflows?.awaitedChildrenOf(group, id).replaced) return { state: 'delayed', ref, waiting_for: 'children' };
-  const wait = group.workflows?.journals.waitOf(group, id);
+  if (workflowsOf(group)?.awaitedChildrenOf(group, id).replaced)
+    return { state: 'delayed', ref, waiting_for: 'children' };
+  const wait = workflowsOf(group)?.journals.waitOf(group, id);
   if (wait !== undefined) {
     const waiting_for = WAITING_FOR.get(wait.kind) ?? 'delay';
     const has_deadline = delivery.is_on_wall_clock ? due_ms < NO_DEADLINE : Number.isFinite(wait.time_ms);
@@ -236,27 +211,4 @@ function readyReason(
   return tenant !== undefined && (scheduler.isSaturated(tenant) || scheduler.allowedAt(tenant) > clock_ms)
     ? 'tenant'
     : if_eligible;
-}
-
-function settledStatus(group: LeaseGroup | undefined, id: number, shared: readonly MessageRef[]): Progress | undefined {
-  const [first] = shared;
-  if (first === undefined) return undefined;
-  const settled = (outcome: NonNullable<Progress['outcome']>, attempts: number): Progress => ({
-    state: 'settled',
-    ref: { ...first, attempts },
-    outcome,
-  });
-  if (!(group instanceof LaneGroup)) return settled('unknown', 0);
-  const { outcomes } = group;
-  const summary = outcomes.summary(id);
-  // An open summary has the attempts of a message that was in flight when it was purged or expired.
-  const failed = (summary?.ending === 'open' && summary.attempts) || (outcomes.failures(id).at(-1)?.attempt ?? 0);
-  const bulk = BULK_OUTCOMES.find((outcome) => outcomes.bulk[outcome].has(first.position));
-  if (bulk !== undefined) return settled(bulk, failed);
-  // A redriven message keeps its open summary if it is purged.
-  if (summary?.ending === 'open') return settled('purged', failed);
-  if (summary !== undefined) return settled(summary.ending, summary.attempts);
-  // Only another group's redrive is left of the message, so this group's outcome has left the history.
-  if (group.isRedriven(first.position)) return settled('unknown', 0);
-  return { ...settled('acknowledged', 1), ...(outcomes.not_kept.has(first.position) && { note: ResultNote.NOT_KEPT }) };
 }

@@ -6,16 +6,21 @@
 
 import { assert } from '../../../../errors.js';
 import type { ReturnCommand, SendCommand } from '../../../../protocol/messages.js';
+import type { CommandTable } from '../../../host/partitions/command_call.js';
+import { recorded } from '../../../host/partitions/command_call.js';
 import type { CommandContext, Times } from '../../../queue/command.js';
 import type { LeaseGroup } from '../../../queue/lease_group.js';
 import type { Partition } from '../../../queue/partition.js';
 import { hasFeature } from '../../../queue/stored_levels.js';
 import { type MessageRef, movedRef, withKind } from '../../../queue/tables/message_ref.js';
-import { groupWithOpenUndos } from '../../../queue/tables/sparing.js';
-import { renewalOf, renewRedriven, useRenewals } from '../../identities/state/new_keys.js';
-import { replaysStably } from '../../replays/state/replayed.js';
+import { groupWithOpenUndos } from '../../../queue/unfinished.js';
+import { useDedupIds } from '../../dedup/state/dedup_ids.js';
+import { countRedrive, renewalOf, useIdentities } from '../../identities/state/identities.js';
+import { useOutboxIds } from '../../outbox/state/feature.js';
+import { renewRedriven, replaysStably } from '../../replays/state/replayed.js';
 import { statusesOf, statusOf } from '../../results/state/status.js';
 import { restart } from '../../workflows/state/restarts.js';
+import { returningOf } from './returning.js';
 
 /** The reference of a message that still waits in a group, and that no group has yet to settle or may have acknowledged. */
 export function returnableRef(partition: Partition, id: number, now: Times): MessageRef | undefined {
@@ -34,11 +39,11 @@ export function returnableRef(partition: Partition, id: number, now: Times): Mes
 
 /** Applies a command, and returns the number of messages that it has taken from the groups. */
 export function applyReturn(partition: Partition, command: ReturnCommand, now: CommandContext): number {
-  const { returning } = partition;
+  const { refs: returning, steps } = returningOf(partition);
   const refused = new Set(command.refused);
   for (let ref = returning.first; ref !== undefined && ref.position < command.sent_before; ref = returning.first) {
     returning.remove(ref.position);
-    partition.control?.returning_steps.remove(ref.position);
+    steps.remove(ref.position);
     if (refused.has(ref.position)) partition.makeReady(movedRef(ref, partition.newPosition(), now.wall_ms));
   }
   let count = 0;
@@ -49,7 +54,11 @@ export function applyReturn(partition: Partition, command: ReturnCommand, now: C
     const key = partition.newPosition();
     returning.append(movedRef(ref, key, now.wall_ms));
     const { from_step_hash: name_hash, renewal } = command;
-    if (name_hash !== 0 || renewal !== 0) partition.useControl().returning_steps.put({ key, name_hash, renewal });
+    if (name_hash !== 0 || renewal !== 0) {
+      // A snapshot has the steps only together with the sparse state.
+      partition.useSparse();
+      steps.put({ key, name_hash, renewal });
+    }
     count += 1;
   }
   now.steps().take(command.take.length);
@@ -67,7 +76,7 @@ export function storeReturned(partition: Partition, send: SendCommand, index: nu
   );
   const original = partition.messages.firstWithId(id);
   // A restore can leave a message in both queues, and a later send may have replaced it here.
-  if (original !== undefined && partition.control?.replaced.has(original.position)) return id;
+  if (original !== undefined && partition.sparse?.replaced.has(original.position)) return id;
   const { record, key_hash, lane, dedup_digest, retry } = message;
   const kind_hash = hasFeature(now.level, 'kind_filters') ? message.kind_hash : 0;
   const copy = withKind({ position: 0, id, key_hash, time_ms: 0, attempts: 0, lane, ...now.locate(record) }, kind_hash);
@@ -76,11 +85,12 @@ export function storeReturned(partition: Partition, send: SendCommand, index: nu
   if (group === undefined || isReplacedByReplay(partition, group, { id, renewal }, now)) return id;
   // The group forgets a renewal when the message leaves its history.
   const earlier_renewal = send.returned?.earlier_renewals[index] ?? 0;
-  if (earlier_renewal !== 0 && renewalOf(group, id) === 0) useRenewals(group).set(id, earlier_renewal);
-  if (dedup_digest.length > 0) partition.useControl().restoreDedupId(id, dedup_digest, message.content_hash);
-  if (retry !== undefined) partition.useControl().setRetries(id, retry);
-  if (message.outbox_id.length > 0) partition.useControl().useOutboxIds().add(id, message.outbox_id);
+  if (earlier_renewal !== 0 && renewalOf(group, id) === 0) useIdentities(group).renewals.set(id, earlier_renewal);
+  if (dedup_digest.length > 0) useDedupIds(partition).restoreDedupId(id, dedup_digest, message.content_hash);
+  if (retry !== undefined) partition.useSparse().retries.set(id, retry);
+  if (message.outbox_id.length > 0) useOutboxIds(partition).add(id, message.outbox_id);
   // A copy that left below level 5 has lost some fields. The original record has them, if it is still in the history.
+  countRedrive(group, id);
   group.enterAgain(original ?? copy, now.wall_ms);
   // A replay of the message may be running, and then owns the journal.
   if (!group.unsettled.has(id)) restart(group, id, send.returned?.from_step_hashes[index] ?? 0, now);
@@ -103,3 +113,8 @@ function isReplacedByReplay(
   if (status === undefined) return false;
   return status.state !== 'settled' || (status.outcome === 'acknowledged' && renewal === 0);
 }
+
+/** The commands of this feature. */
+export const RETURN_COMMANDS = {
+  returns: recorded<ReturnCommand>((command, { partition, now }) => applyReturn(partition, command, now)),
+} satisfies CommandTable;

@@ -19,6 +19,7 @@ import { type QueueContext, targetOf } from '../../../host/context.js';
 import { checkSend } from '../../../host/partitions/append.js';
 import type { GroupPartitions } from '../../../host/partitions/state.js';
 import type { Partition } from '../../../queue/partition.js';
+import { waitingSendsOf } from '../../forwarding/state/waiting_sends.js';
 import { contentOf, getsStableKey } from '../../identities/master/identities.js';
 import type { ShareBalancer } from '../../shares/master/balancer.js';
 import { checkScheduleCommand } from '../state/apply.js';
@@ -99,7 +100,7 @@ export class RunSender {
   /** Returns a schedule with the outcome of its last message, as far as that is known now. */
   async withOutcome(partition: Partition, schedule: Schedule): Promise<Schedule> {
     const { name, last_ms, last_partition, last_forwarded } = schedule;
-    if (last_ms === 0 || partition.waiting_sends.has(last_forwarded)) return schedule;
+    if (last_ms === 0 || waitingSendsOf(partition).has(last_forwarded)) return schedule;
     if (last_partition === partition.index) return { ...schedule, last_outcome: this.#outcomeHere(partition, name) };
     const answer = await this.#ask(partition, last_partition, name).catch((error: unknown) => {
       if (!(error instanceof QueueError)) throw error;
@@ -144,7 +145,7 @@ export class RunSender {
     if (last_partition === partition.index) return hasUnsettledMessage(partition, name);
     // A message leaves the forwarder only after the other partition has stored it, so this order misses none.
     return (
-      partition.waiting_sends.has(last_forwarded) || (await this.#ask(partition, last_partition, name)).is_unsettled
+      waitingSendsOf(partition).has(last_forwarded) || (await this.#ask(partition, last_partition, name)).is_unsettled
     );
   }
 

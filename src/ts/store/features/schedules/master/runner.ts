@@ -4,6 +4,7 @@ import { type QueueContext, targetOf } from '../../../host/context.js';
 import { isRoutine } from '../../../host/upkeep/background.js';
 import type { Partition } from '../../../queue/partition.js';
 import type { Schedule } from '../state/state.js';
+import { schedulesOf } from '../state/state.js';
 import { planRun } from './plan.js';
 import { isFull, type RunSender } from './run_sender.js';
 
@@ -39,14 +40,16 @@ export class ScheduleRunner {
   get is_busy(): boolean {
     const now_ms = this.#wallMs();
     return (
-      this.#steps > 0 || [...this.#soon].some(({ schedules }) => schedules !== null && schedules.wake_ms <= now_ms)
+      this.#steps > 0 ||
+      [...this.#soon].some((partition) => (schedulesOf(partition)?.wake_ms ?? Number.POSITIVE_INFINITY) <= now_ms)
     );
   }
 
   /** Makes sure that the timer is set for the next run of a partition, if that is near. */
   check(partition: Partition): void {
-    if (partition.schedules === null || this.#context.hasRestoreHold(this.#paxos_group)) return;
-    const wait_ms = partition.schedules.wake_ms - this.#wallMs();
+    const schedules = schedulesOf(partition);
+    if (schedules === null || this.#context.hasRestoreHold(this.#paxos_group)) return;
+    const wait_ms = schedules.wake_ms - this.#wallMs();
     if (wait_ms > TIMER_MS_MAX) return;
     this.#soon.add(partition);
     this.#arm(wait_ms);
@@ -79,8 +82,8 @@ export class ScheduleRunner {
     const [now_ms, until_ms] = [this.#wallMs(), environment.monotonic_ms() + TURN_MS_MAX];
     // The loop also visits the partitions that it adds again.
     for (const partition of this.#soon) {
-      const schedule = partition.schedules?.first;
-      const wake_ms = partition.schedules?.wake_ms ?? Number.POSITIVE_INFINITY;
+      const schedule = schedulesOf(partition)?.first;
+      const wake_ms = schedulesOf(partition)?.wake_ms ?? Number.POSITIVE_INFINITY;
       const is_replaced = this.#context.find(targetOf(partition)) !== partition;
       if (schedule === undefined || wake_ms > now_ms + TIMER_MS_MAX || is_replaced) this.#soon.delete(partition);
       else if (wake_ms > now_ms) this.#arm(wake_ms - this.#wallMs());
@@ -97,7 +100,7 @@ export class ScheduleRunner {
   }
 
   async #step(partition: Partition, schedule: Schedule, now_ms: number): Promise<void> {
-    partition.schedules?.postpone(schedule, Number.POSITIVE_INFINITY);
+    schedulesOf(partition)?.postpone(schedule, Number.POSITIVE_INFINITY);
     this.#steps += 1;
     let retry_ms = RETRY_MS;
     try {
@@ -105,13 +108,14 @@ export class ScheduleRunner {
     } catch (error) {
       if (!(error instanceof PhxError)) throw error;
       if (isFull(error)) retry_ms = Math.max(RETRY_MS, Math.min((now_ms - schedule.next_ms) / 4, FULL_RETRY_MS_MAX));
-      if (this.#context.is_stopped || isRoutine(error) || partition.schedules?.get(schedule.name) !== schedule) return;
+      if (this.#context.is_stopped || isRoutine(error) || schedulesOf(partition)?.get(schedule.name) !== schedule)
+        return;
       const fields = { queue: partition.queue.name, schedule: schedule.name, error: error.message };
       this.#failures.warn('', fields, 'cannot send a run of a schedule; will retry');
     } finally {
       this.#steps -= 1;
       // This has no effect if the step was applied, because the schedule is then another object.
-      partition.schedules?.postpone(schedule, this.#wallMs() + retry_ms);
+      schedulesOf(partition)?.postpone(schedule, this.#wallMs() + retry_ms);
       this.check(partition);
       if (this.#steps === this.#context.limits.schedule_steps_max - 1) this.#arm(0);
     }

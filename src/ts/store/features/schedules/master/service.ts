@@ -27,7 +27,7 @@ import type { Handlers } from '../../../host/service.js';
 import type { Partition } from '../../../queue/partition.js';
 import type { ShareBalancer } from '../../shares/master/balancer.js';
 import { checkScheduleCommand, isSameDefinition, requireSchedule } from '../state/apply.js';
-import { type Schedule, sizeOfSchedule } from '../state/state.js';
+import { type Schedule, schedulesOf, sizeOfSchedule } from '../state/state.js';
 import { NO_CHANGE, RunSender } from './run_sender.js';
 import { ScheduleRunner } from './runner.js';
 
@@ -87,7 +87,7 @@ export class ScheduleService {
 
   /** Call it for a partition that this replica leads, after each change and in each sweep. */
   check(partition: Partition): void {
-    if (partition.schedules !== null) this.#runners[this.#context.paxosGroupOf(partition)]?.check(partition);
+    if (schedulesOf(partition) !== null) this.#runners[this.#context.paxosGroupOf(partition)]?.check(partition);
   }
 
   stop(): void {
@@ -99,7 +99,7 @@ export class ScheduleService {
     checkDefinition(declared);
     const { partition, earlier, record } = this.#admit(target, request, 'put');
     if (earlier !== undefined) return this.#reply(target, name, { created: countOf(earlier) === 1 });
-    const stored = partition.schedules?.get(name);
+    const stored = schedulesOf(partition)?.get(name);
     const takes_default =
       has_default_missed && this.#context.hasFeature(this.#context.paxosGroupOf(target), 'all_missed_runs');
     const definition = takes_default ? { ...declared, missed: defaultMissed(declared, stored) } : declared;
@@ -181,7 +181,8 @@ export class ScheduleService {
   }
 
   #reply(target: QueueTarget, name: string, { created = false, id = 0 } = {}): ScheduleResponse {
-    return { schedule: this.#context.find(target)?.schedules?.get(name), created, id };
+    const partition = this.#context.find(target);
+    return { schedule: partition && schedulesOf(partition)?.get(name), created, id };
   }
 
   #wallMs(target: QueueTarget): number {
@@ -203,7 +204,7 @@ function listSchedules(
   checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
   const schedules: Schedule[] = [];
   let bytes = 0;
-  for (const schedule of partition.schedules?.after(after) ?? []) {
+  for (const schedule of schedulesOf(partition)?.after(after) ?? []) {
     if (schedules.length === limit || bytes >= bytes_max) return { schedules, has_more: true };
     schedules.push(schedule);
     bytes += schedule.definition.message.length;

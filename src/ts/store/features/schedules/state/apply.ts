@@ -4,10 +4,20 @@ import { QueueError } from '../../../../protocol/queues/errors.js';
 import type { CheckedDefinition } from '../../../../protocol/queues/schedules.js';
 import { LimitError } from '../../../../protocol/queues/send_limits.js';
 import type { ChangeRecords } from '../../../host/changes/records.js';
-import { appendMessages, type SendState, type StoredSend } from '../../../host/partitions/append.js';
+import { appendMessages, type StoredSend } from '../../../host/partitions/append.js';
+import type { CommandTable, SendState } from '../../../host/partitions/command_call.js';
 import type { CommandContext } from '../../../queue/command.js';
 import type { Partition } from '../../../queue/partition.js';
-import { copyDefinition, SCHEDULES_BYTES_MAX, type Schedule, Schedules, sizeOfSchedule } from './state.js';
+import { waitingSendsOf } from '../../forwarding/state/waiting_sends.js';
+import {
+  copyDefinition,
+  SCHEDULES_BYTES_MAX,
+  type Schedule,
+  type Schedules,
+  schedulesOf,
+  sizeOfSchedule,
+  useSchedules,
+} from './state.js';
 
 /** The parts of a Paxos group's state that schedules need besides their partition. */
 interface GroupFeatures {
@@ -62,7 +72,7 @@ export function checkScheduleCommand(
   // The master has computed the command's times from this version, and its run from this due time.
   if (version !== 0 && version !== schedule.version) throw outdated(name);
   if (run !== undefined && run.due_ms !== 0 && run.due_ms !== schedule.next_ms) throw outdated(name);
-  if (run?.forwarded !== undefined && !partition.waiting_sends.hasRoom([run.forwarded])) {
+  if (run?.forwarded !== undefined && !waitingSendsOf(partition).hasRoom([run.forwarded])) {
     const problem = `too many messages of queue "${partition.queue.name}" wait for space in another partition or queue`;
     throw new LimitError('queue_full', 'waiting_sends', problem, 'consume or purge messages there');
   }
@@ -74,8 +84,7 @@ export function checkScheduleCommand(
  */
 export function changeSchedule(partition: Partition, command: ScheduleCommand, now: CommandContext): number {
   const { name, definition, next_ms, run } = command;
-  partition.schedules ??= new Schedules();
-  const { schedules } = partition;
+  const schedules = useSchedules(partition);
   const schedule = schedules.get(name);
   if (definition !== undefined) {
     declare(schedules, command, copyDefinition(definition));
@@ -96,7 +105,9 @@ export function changeSchedule(partition: Partition, command: ScheduleCommand, n
 }
 
 /** Returns a schedule of a partition. Throws `schedule_not_found`. */
-export function requireSchedule({ schedules, queue }: Partition, name: string): Schedule {
+export function requireSchedule(partition: Partition, name: string): Schedule {
+  const { queue } = partition;
+  const schedules = schedulesOf(partition);
   const schedule = schedules?.get(name);
   if (schedule !== undefined) return schedule;
   throw new QueueError('schedule_not_found', `queue "${queue.name}" has no schedule "${name}"`);
@@ -146,17 +157,13 @@ function afterRun(
     ...advanced,
     last_ms: sent_ms,
     last_partition: forwarded?.partition ?? partition.index,
-    last_forwarded: forwarded === undefined ? 0 : partition.waiting_sends.add(forwarded, now),
+    last_forwarded: forwarded === undefined ? 0 : waitingSendsOf(partition).add(forwarded, now),
   };
 }
 
-function checkRoom(
-  state: SendState,
-  { schedules, queue }: Partition,
-  name: string,
-  next: CheckedDefinition,
-  level: number,
-): void {
+function checkRoom(state: SendState, partition: Partition, name: string, next: CheckedDefinition, level: number): void {
+  const { queue } = partition;
+  const schedules = schedulesOf(partition);
   const earlier = schedules?.get(name);
   const growth = sizeOfSchedule(next) - (earlier === undefined ? 0 : sizeOfSchedule(earlier.definition));
   if (growth <= 0) return;
@@ -173,3 +180,8 @@ function checkRoom(
 function outdated(name: string): QueueError {
   return new QueueError('unavailable', `schedule "${name}" has changed meanwhile: try again`);
 }
+
+/** The commands of this feature. A run that stores its message here is a `send` with a `schedule`. */
+export const SCHEDULE_COMMANDS = {
+  schedule: (command, call) => applyScheduleCommand(call, call.partition, command, call.now),
+} satisfies CommandTable;

@@ -9,6 +9,8 @@ import { assert } from '../../../../errors.js';
 import { decode, encode, type ScheduleEntry } from '../../../../protocol/messages.js';
 import type { CheckedDefinition } from '../../../../protocol/queues/schedules.js';
 import { Heap } from '../../../queue/collections/heap.js';
+import { Slot } from '../../../queue/feature.js';
+import type { Partition } from '../../../queue/partition.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 
 /** Maximum size of the schedules of one partition, by `sizeOfSchedule`. All replicas must use the same number. */
@@ -24,7 +26,7 @@ export interface Schedule extends Readonly<ScheduleEntry> {
 }
 
 /** A schedule's place among those that wait for their next run. It is not replicated. */
-interface Slot {
+interface Timed {
   schedule: Schedule;
   /** When the master has to look at the schedule. */
   wake_ms: number;
@@ -50,8 +52,8 @@ export class Schedules {
    * level 4, it has only the schedules that skip overlapping runs. See last_messages.ts.
    */
   readonly last_messages = new Map<string, number>();
-  readonly #slots = new Map<string, Slot>();
-  readonly #waiting = new Heap<Slot>({
+  readonly #slots = new Map<string, Timed>();
+  readonly #waiting = new Heap<Timed>({
     isBefore: (one, other) => one.wake_ms < other.wake_ms,
     moved: (slot, index) => {
       slot.index = index;
@@ -169,4 +171,16 @@ export class Schedules {
 export function copyDefinition(definition: ScheduleEntry['definition']): CheckedDefinition {
   assert(definition?.times !== undefined, 'a replicated schedule has its times');
   return { ...definition, times: definition.times, message: new Uint8Array(definition.message) };
+}
+
+const SLOT = new Slot<Schedules>('schedules');
+
+/** Null until a schedule has used the partition. */
+export function schedulesOf(partition: Partition): Schedules | null {
+  return SLOT.of(partition);
+}
+
+/** Returns the schedules of a partition. If it has none yet, it gets `initial`. */
+export function useSchedules(partition: Partition, initial?: Schedules): Schedules {
+  return SLOT.of(partition) ?? SLOT.attach(partition, initial ?? new Schedules());
 }

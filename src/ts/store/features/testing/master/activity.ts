@@ -9,11 +9,15 @@ import type { Times } from '../../../queue/command.js';
 import type { LaneGroup } from '../../../queue/lanes/lane_group.js';
 import type { Partition } from '../../../queue/partition.js';
 import { hasLettersToMove } from '../../../queue/tables/staying_letters.js';
+import { waitingSendsOf } from '../../forwarding/state/waiting_sends.js';
+import { returningOf } from '../../returns/state/returning.js';
+import { workflowsOf } from '../../workflows/state/slot.js';
 
 /** `has_aborts` is set while the partition has yet to pass the abort of a parent on to its children. */
 export function activityOf(partition: Partition, now: Times, has_aborts: boolean): Activity {
-  const { groups, waiting_sends, control, end_position } = partition;
-  const workflows = control?.workflows;
+  const { groups, end_position } = partition;
+  const waiting_sends = waitingSendsOf(partition);
+  const workflows = workflowsOf(partition);
   // Each dead letter and each returning message takes a position, and a handler that sends something holds a lease.
   let events = end_position + waiting_sends.added.count;
   for (const { leases } of groups.values()) events += leases.issued;
@@ -41,10 +45,13 @@ function isBlocked(group: LaneGroup): boolean {
   return available === 0 && !Number.isFinite(next_paced_ms);
 }
 
-function messagesInTransit({ waiting_sends, control, settings, groups, returning }: Partition): string | undefined {
+function messagesInTransit(partition: Partition): string | undefined {
+  const { settings, groups } = partition;
+  const waiting_sends = waitingSendsOf(partition);
+  const returning = returningOf(partition).refs;
   const [target] = waiting_sends.targets();
   if (target !== undefined) return `a message has yet to reach queue "${target.queue}"`;
-  for (const { queue, notices } of control?.workflows?.children.senders.values() ?? [])
+  for (const { queue, notices } of workflowsOf(partition)?.children.senders.values() ?? [])
     if (notices.count > 0) return `the outcome of a child has yet to reach queue "${queue}"`;
   if (settings.dead_letter_queue !== '' && [...groups.values()].some(hasLettersToMove))
     return `a dead letter has yet to reach queue "${settings.dead_letter_queue}"`;

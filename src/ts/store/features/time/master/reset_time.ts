@@ -14,6 +14,7 @@ import { admit } from '../../../host/changes/change_admission.js';
 import { type QueueContext, targetOf } from '../../../host/context.js';
 import type { RecordReader } from '../../../host/record_reader.js';
 import type { Partition } from '../../../queue/partition.js';
+import { schedulesOf } from '../../schedules/state/state.js';
 import { hasFutureTimes } from '../state/future_times.js';
 import { checkResettable } from '../state/reset.js';
 
@@ -83,7 +84,7 @@ async function delaysSince(reader: RecordReader, { delayed, queue_id }: Partitio
 /** Moves each schedule whose next run is not the first one after the present back to that one. */
 async function rewindSchedules(context: QueueContext, partition: Partition): Promise<void> {
   const { environment } = context.options;
-  const schedules = [...(partition.schedules?.after('') ?? [])];
+  const schedules = [...(schedulesOf(partition)?.after('') ?? [])];
   for (let checked = 0; checked < schedules.length; await sleep(environment, 0)) {
     const { wall_ms } = context.now(context.paxosGroupOf(partition));
     const until_ms = environment.monotonic_ms() + TURN_MS_MAX;

@@ -2,6 +2,7 @@
 import { END_PRECISION_MS } from '../../../queue/limits.js';
 import type { Partition } from '../../../queue/partition.js';
 import type { StepBudget } from '../../../queue/step_budget.js';
+import { dedupIdsOf } from '../../dedup/state/dedup_ids.js';
 
 /** The cost in steps of lowering one time. */
 const LOWERING_COST = 0.02;
@@ -24,9 +25,11 @@ export function lowerFutureTimes(partition: Partition, wall_ms: number, steps: S
   for (const list of futureLists(partition, wall_ms)) list.lowerTimes(wall_ms, () => steps.take(LOWERING_COST));
 }
 
-function futureLists({ messages, dedup, shared, control }: Partition, wall_ms: number): TimeOrdered[] {
+function futureLists(partition: Partition, wall_ms: number): TimeOrdered[] {
+  const { messages, dedup, shared } = partition;
   const lists: TimeOrdered[] = [messages, dedup].filter(({ newest_ms }) => newest_ms > wall_ms);
-  if (control !== null && control.once.rows.refs.newest_ms > wall_ms) lists.push(control.once.rows.refs);
+  const once_ids = dedupIdsOf(partition)?.once.rows.refs;
+  if (once_ids !== undefined && once_ids.newest_ms > wall_ms) lists.push(once_ids);
   // The time of an end is rounded up, so a busy group always has one that is slightly ahead.
   for (const { ends } of shared?.groups ?? [])
     if (ends && ends.newest_ms > wall_ms + END_PRECISION_MS) lists.push(ends);

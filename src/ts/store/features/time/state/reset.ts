@@ -24,9 +24,9 @@ export function applyTimeReset(
   checkResettable(partitions);
   partitions.wall_ms = Math.min(partitions.wall_ms, to_ms);
   partitions.sequences.lowerTimes(to_ms);
-  for (const { control } of partitions.values()) {
+  for (const { sparse } of partitions.values()) {
     // The journals of later dead letters would otherwise count as released.
-    if (control?.workflows) control.workflows.released_ms = Math.min(control.workflows.released_ms, to_ms - 1);
+    if (sparse?.keeps_progress) sparse.released_ms = Math.min(sparse.released_ms, to_ms - 1);
   }
   if (change !== undefined) changes.add(change);
 }

@@ -15,6 +15,8 @@ import { type QueueContext, targetOf } from '../../../host/context.js';
 import { BackgroundTasks } from '../../../host/upkeep/background.js';
 import type { Partition } from '../../../queue/partition.js';
 import { Absence, type BacklogTools } from '../../forwarding/master/backlog.js';
+import { waitingSendsOf } from '../../forwarding/state/waiting_sends.js';
+import { workflowsOf } from '../state/slot.js';
 import type { ChildTarget, Part, Spawned } from '../state/spawned.js';
 import { isAwaited, isRedriven } from '../state/spawns.js';
 
@@ -52,7 +54,7 @@ export class ChildChecker {
 
   /** Starts the checks that are due in a partition that this replica leads. */
   sweep(partition: Partition): void {
-    const spawned = partition.control?.workflows?.spawned;
+    const spawned = workflowsOf(partition)?.spawned;
     if (spawned === undefined) return;
     for (const to of spawned.targets.values()) {
       const { next_ms, abort_count } = this.#progressOf(to);
@@ -63,8 +65,8 @@ export class ChildChecker {
   }
 
   /** Whether a parent has been aborted since the last complete check of some partition with unfinished children. */
-  hasAborts({ control }: Partition): boolean {
-    const spawned = control?.workflows?.spawned;
+  hasAborts(partition: Partition): boolean {
+    const spawned = workflowsOf(partition)?.spawned;
     return [...(spawned?.targets.values() ?? [])].some(
       (to) => this.#progressOf(to).abort_count !== spawned?.abort_count,
     );
@@ -133,7 +135,7 @@ export class ChildChecker {
     const last = spawned.parts.refs.last_position;
     for (let next = to.unfinished.first; is_certain && next <= last; next = to.unfinished.firstFrom(next)) {
       if (context.find(from) !== partition || !context.leads(context.paxosGroupOf(from))) return;
-      const waiting = queue && partition.waiting_sends.to(to)?.refs;
+      const waiting = queue && waitingSendsOf(partition).to(to)?.refs;
       const numbers: number[] = [];
       const abort: number[] = [];
       const replaced: number[] = [];
@@ -157,7 +159,7 @@ export class ChildChecker {
         if (is_aborted) abort.push(number);
         if (!is_aborted || !is_replaced) continue;
         replaced.push(number);
-        const [undos, journal] = [partition.control?.workflows?.undos, { number: owner.parent?.journal ?? 0 }];
+        const [undos, journal] = [workflowsOf(partition)?.undos, { number: owner.parent?.journal ?? 0 }];
         const is_awaited = undos?.of(journal)?.defers_abort === true;
         if (is_awaited) awaited.push(number);
         if (is_awaited || undos?.isUndoing(journal)) stopped.push(number);
@@ -197,7 +199,7 @@ export class ChildChecker {
     numbers: number[],
     dead: ReadonlySet<number>,
   ): Promise<void> {
-    const workflows = source_partition.control?.workflows;
+    const workflows = workflowsOf(source_partition);
     if (!workflows) return;
     const { queue_uid, partition } = to;
     const isWrong = (number: number): boolean =>
@@ -222,7 +224,7 @@ export class ChildChecker {
       const batch = numbers.slice(at, at + BATCH_MESSAGES_MAX);
       // The sends for a deleted queue would wait for ever.
       const waiting = batch.filter((number) =>
-        source_partition.waiting_sends.to({ queue_uid, partition })?.refs.has(number),
+        waitingSendsOf(source_partition).to({ queue_uid, partition })?.refs.has(number),
       );
       if (waiting.length > 0)
         await this.#context.apply(targetOf(source_partition), 'drop_sends', { queue, numbers: waiting });
@@ -250,8 +252,8 @@ export class ChildChecker {
 }
 
 /** What a parent knows of a child's dead letter: the `ChildState` `dead` or `redriven`, or else -1. */
-function shownStateOf({ control }: Partition, to: ChildTarget, number: number): number {
+function shownStateOf(partition: Partition, to: ChildTarget, number: number): number {
   if (to.dead.has(number)) return ChildState.dead;
-  const workflows = control?.workflows;
+  const workflows = workflowsOf(partition);
   return workflows && to.unfinished.has(number) && isRedriven(workflows, to, number) ? ChildState.redriven : -1;
 }

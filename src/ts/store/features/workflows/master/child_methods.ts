@@ -27,6 +27,7 @@ import type { RecordReader } from '../../../host/record_reader.js';
 import { messageNotFound } from '../../results/master/reports.js';
 import { statusesOf } from '../../results/state/status.js';
 import type { ChildRow } from '../state/journal_rows.js';
+import { workflowsOf } from '../state/slot.js';
 import type { Part } from '../state/spawned.js';
 import { spawnOf } from '../state/spawns.js';
 import type { ChildChecker } from './child_checker.js';
@@ -53,7 +54,7 @@ export async function reportChildren(
 ): Promise<number> {
   const { queue_uid, partition, outcomes } = request;
   checkBatch(outcomes.length);
-  const spawned = context.partition(target).control?.workflows?.spawned;
+  const spawned = workflowsOf(context.partition(target))?.spawned;
   const paxos_group = context.paxosGroupOf(target);
   const has_disk = context.options.hasSpace(paxos_group);
   const defers_aborts = hasFeature(context.options.log.featureLevel(paxos_group), 'deferred_aborts');
@@ -97,7 +98,7 @@ export async function checkChildren(
 ): Promise<Init<CheckChildrenResponse>> {
   const { numbers, abort } = request;
   for (const number of [...numbers, ...abort]) checkInteger('each number', number, 1);
-  const workflows = context.partition(target).control?.workflows;
+  const workflows = workflowsOf(context.partition(target));
   const sender = workflows?.children.from(request);
   const idOf = (number: number): number => sender?.ids.get(number) ?? 0;
   const found = numbers.map(idOf);
@@ -133,7 +134,7 @@ export async function listChildren(
   checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
   const partition = context.partition(target);
   const group = partition.group(target.group_id);
-  const { workflows } = group;
+  const workflows = workflowsOf(group);
   const journal = workflows?.journals.get(group, id);
   if (workflows === null || journal === undefined) {
     if (statusesOf(partition, id, context.now(context.paxosGroupOf(target))).length > 0) return {};

@@ -6,6 +6,7 @@ import { hashOf } from '../../../delivery/names.js';
 import type { QueueContext } from '../../../host/context.js';
 import type { LeaseGroup } from '../../../queue/lease_group.js';
 import type { RecordLocation } from '../../../queue/tables/message_ref.js';
+import { workflowsOf } from '../state/slot.js';
 
 /** The records that have the names of a message's steps. */
 export type StepRecords = Readonly<Record<'waiting_step' | 'failed_step', RecordLocation | undefined>>;
@@ -22,13 +23,13 @@ export function reportSteps(context: QueueContext, target: QueueTarget, { steps 
 
 /** Whether a step has been recorded. No report takes its name back, and one may even arrive after its record. */
 export function isRecorded(group: LeaseGroup, id: number, name: string): boolean {
-  const journals = group.workflows?.journals;
+  const journals = workflowsOf(group)?.journals;
   return journals?.find(journals.get(group, id), hashOf(name))?.is_open === false;
 }
 
 /** Returns undefined unless a message waits at a step, or has failed in one. */
 export function stepRecordsOf(group: LeaseGroup | undefined, id: number): StepRecords | undefined {
-  const journals = group?.workflows?.journals;
+  const journals = workflowsOf(group)?.journals;
   if (group === undefined || journals === undefined) return undefined;
   const [waiting_step, failed_step] = [journals.waitOf(group, id), journals.failedStepOf(group, id)];
   return (waiting_step ?? failed_step) && { waiting_step, failed_step };

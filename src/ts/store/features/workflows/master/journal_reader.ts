@@ -10,6 +10,7 @@ import { locationOf } from '../../../queue/tables/row_table.js';
 import { namesOf } from '../state/dependents.js';
 import { type Entry, inFinishedOrder, type StartRow } from '../state/journal_rows.js';
 import { ENTRY_OVERHEAD_BYTES, type Journal, type SourcedEntry } from '../state/journals.js';
+import { workflowsOf } from '../state/slot.js';
 import { isJoined } from '../state/spawned.js';
 import type { Workflows } from '../state/state.js';
 import { StartState } from '../state/undos.js';
@@ -38,7 +39,7 @@ export interface UnreadEntry {
  * A worker that has declared `stable_keys` gets the start of every workflow that has begun. Others do not expect it.
  */
 export function deliveredEntries(group: LeaseGroup, id: number, has_declared = false): UnreadEntry[] {
-  const { workflows } = group;
+  const workflows = workflowsOf(group);
   const journal = workflows?.journals.get(group, id);
   if (workflows === null || journal === undefined) return [];
   const entries = workflows.journals.entries.entriesOf(journal);
@@ -198,10 +199,11 @@ export function selectJournals(
 ): SelectedJournals {
   let bytes = 0;
   const selected = groups.map((group) => {
-    const journal = group?.workflows?.journals.get(group, id);
-    if (!group?.workflows || journal === undefined) return undefined;
+    const workflows = workflowsOf(group);
+    const journal = group && workflows?.journals.get(group, id);
+    if (group === undefined || workflows === null || journal === undefined) return undefined;
     if (bytes >= JOURNAL_BYTES_MAX) return { is_omitted: true };
-    const details = selectDetails(group, group.workflows, journal, since_ms);
+    const details = selectDetails(group, workflows, journal, since_ms);
     bytes += details.lists.flat().reduce((sum, { length }) => sum + length + ENTRY_OVERHEAD_BYTES, 0);
     return details;
   });

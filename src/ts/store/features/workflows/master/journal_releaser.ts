@@ -7,6 +7,8 @@ import { targetOf } from '../../../host/context.js';
 import { BackgroundTasks } from '../../../host/upkeep/background.js';
 import type { Partition } from '../../../queue/partition.js';
 import { Absence, type BacklogTools } from '../../forwarding/master/backlog.js';
+import { returningOf } from '../../returns/state/returning.js';
+import { workflowsOf } from '../state/slot.js';
 import type { Workflows } from '../state/state.js';
 
 const CHECK_INTERVAL_MS = 10 * 60_000;
@@ -41,7 +43,7 @@ export class JournalReleaser {
 
   /** Starts the check of a partition that this replica leads, if it is due. */
   sweep(partition: Partition): void {
-    const workflows = partition.control?.workflows;
+    const workflows = workflowsOf(partition);
     if (!workflows || workflows.forwarded_ms <= workflows.released_ms) return;
     const now_ms = this.#tools.context.options.environment.monotonic_ms();
     if (workflows.children.awaited_elsewhere.count > 0) this.#sweepChildren(partition, workflows, now_ms);
@@ -116,7 +118,9 @@ export class JournalReleaser {
 }
 
 /** The reply to GetOldestTime. The times are 0 if they are unknown, because some message has a newer time. */
-export function oldestTimes({ messages, returning, shared, groups }: Partition): OldestTimes {
+export function oldestTimes(partition: Partition): OldestTimes {
+  const { messages, shared, groups } = partition;
+  const returning = returningOf(partition).refs;
   const has_dead = [...groups.values()].some(({ dead }) => dead.count > 0);
   if (has_dead || returning.count > 0) return { count: 0, oldest_unfinished_ms: 0 };
   const count = shared?.redriven.count ? 0 : (messages.first?.time_ms ?? EMPTY);

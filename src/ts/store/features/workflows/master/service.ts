@@ -5,6 +5,7 @@ import type { QueueContext } from '../../../host/context.js';
 import type { Handlers } from '../../../host/service.js';
 import type { Partition } from '../../../queue/partition.js';
 import type { BacklogTools } from '../../forwarding/master/backlog.js';
+import { workflowsOf } from '../state/slot.js';
 import { ChildChecker } from './child_checker.js';
 import { checkChildren, listChildren, reportChildren } from './child_methods.js';
 import { reportSteps } from './current_steps.js';
@@ -75,8 +76,9 @@ export class WorkflowService {
   }
 
   /** The sender of such a signal has got a confirmation, because only the handler knows which wait is its last. */
-  #reportUnreadSignals({ control, queue, index, wall_ms: now_ms }: Partition): void {
-    for (const { id, group, signals, wall_ms } of control?.workflows?.takeUnreadEnds() ?? []) {
+  #reportUnreadSignals(partition: Partition): void {
+    const { queue, index, wall_ms: now_ms } = partition;
+    for (const { id, group, signals, wall_ms } of workflowsOf(partition)?.takeUnreadEnds() ?? []) {
       if (now_ms - wall_ms > REPORTED_AGE_MS_MAX) continue;
       const fields = { queue: queue.name, group, id: formatMessageId(queue, { index, id }), signals };
       this.#context.options.logger.warn(fields, 'a message was acknowledged with signals that no wait has read');

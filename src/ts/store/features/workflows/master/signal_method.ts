@@ -26,6 +26,7 @@ import { messageNotFound } from '../../results/master/reports.js';
 import { idOfRequest } from '../../results/master/status_methods.js';
 import { statusesOf } from '../../results/state/status.js';
 import { checkSignal, endsWait, LATE } from '../state/signals.js';
+import { workflowsOf } from '../state/slot.js';
 import { momentOf } from './step_methods.js';
 
 /** Stores a signal in each group that has not finished its message. */
@@ -52,7 +53,7 @@ export async function signalMessage(
     checkNotReplaced(partition, id);
     const id_hash = signalIdHash(name, signal_id);
     const names = { id, name_hash: hashOf(name), id_hash };
-    if (until_read) ticket = { reads: partition.control?.workflows?.signal_reads.count ?? 0, ...names };
+    if (until_read) ticket = { reads: workflowsOf(partition)?.signal_reads.count ?? 0, ...names };
     const command = {
       record: encode('JournalEntry', { name, value }),
       change: change && ticket ? withNotes(change, { ticket }) : change,

@@ -5,6 +5,7 @@ import { RECEIVE_WAIT_MS_MAX } from '../../../../protocol/queues/limits.js';
 import type { RpcCaller } from '../../../../rpc/server/connection.js';
 import type { QueueContext } from '../../../host/context.js';
 import type { SignalReads } from '../state/signal_reads.js';
+import { workflowsOf } from '../state/slot.js';
 import { hasReadsSince, stateOfSignal } from '../state/watched_signals.js';
 
 /** The waits may use this part of the limit on watches, which leaves room beside the waits for outcomes. */
@@ -36,7 +37,7 @@ export class SignalWaits {
     for (const number of Object.values(ticket)) checkInteger('each number of a ticket', number, 0);
     checkInteger('wait_ms', wait_ms, 0, RECEIVE_WAIT_MS_MAX);
     const partition = context.partition(target);
-    const signal_reads = partition.control?.workflows?.signal_reads;
+    const signal_reads = workflowsOf(partition)?.signal_reads;
     let state = stateOfSignal(partition, ticket);
     let { reads } = ticket;
     if (state === 'pending' && signal_reads !== undefined) {
@@ -59,7 +60,7 @@ export class SignalWaits {
   sweep(): void {
     const context = this.#context;
     for (const [signal_reads, { target, messages }] of this.#partitions) {
-      const is_current = context.find(target)?.control?.workflows?.signal_reads === signal_reads;
+      const is_current = workflowsOf(context.find(target))?.signal_reads === signal_reads;
       const is_served = context.leads(context.paxosGroupOf(target)) && context.refusalOf(target) === null;
       if (is_current && is_served && !this.#is_closed) continue;
       for (const calls of messages.values()) for (const wake of calls) wake();

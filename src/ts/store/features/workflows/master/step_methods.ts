@@ -32,9 +32,10 @@ import { prepareFollowUps } from '../../forwarding/master/follow_ups.js';
 import { withInheritance } from '../../forwarding/master/inheritance.js';
 import { checkWaitingSend } from '../../forwarding/master/waiting_send_methods.js';
 import { rootOf } from '../../identities/master/identities.js';
-import { renewalOf } from '../../identities/state/new_keys.js';
+import { renewalOf } from '../../identities/state/identities.js';
 import { type Moment, repeated, type StepResult } from '../state/journal_writer.js';
 import { checkContinue } from '../state/restarts.js';
+import { workflowsOf } from '../state/slot.js';
 import { checkStart } from '../state/start_records.js';
 import { checkFailure, checkStep } from '../state/steps.js';
 import { checkWait } from '../state/waits.js';
@@ -189,7 +190,8 @@ function reportsAbort(
   { id, catches_abort }: Pick<StepRequest, 'id' | 'catches_abort'>,
   { is_aborted }: NonNullable<StepResult>,
 ): boolean {
-  return is_aborted && (catches_abort || group.workflows?.undos.has(group.workflows.journals.get(group, id)) === true);
+  const workflows = workflowsOf(group);
+  return is_aborted && (catches_abort || workflows?.undos.has(workflows.journals.get(group, id)) === true);
 }
 
 /** Checks the fields of a request, and converts them. Throws QueueError. */
@@ -343,7 +345,7 @@ async function withParent(
 
 /** How often a workflow has continued as new, and how often redrives have repeated a step since. */
 function revisionOf(group: LeaseGroup, id: number, name: string): [continuations: number, repeats: number] {
-  const journals = group.workflows?.journals;
+  const journals = workflowsOf(group)?.journals;
   const journal = journals?.get(group, id);
   const name_hash = hashOfStep(name);
   if (journals === undefined || journal === undefined) return [0, 0];

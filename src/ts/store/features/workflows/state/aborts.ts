@@ -8,6 +8,7 @@ import type { RecordLocation } from '../../../queue/tables/message_ref.js';
 import { locationOf, NO_RECORD } from '../../../queue/tables/row_table.js';
 import type { JournalNumber } from './journal_rows.js';
 import type { Journal, Journals } from './journals.js';
+import { workflowsOf } from './slot.js';
 
 /** A `pending` abort has yet to fail a call of the handler. A `caught` one has done so, and that failure is recorded. */
 export const AbortState = { none: 0, pending: 1, caught: 2 } as const;
@@ -63,7 +64,7 @@ export class CaughtAborts {
   isCleanedUp(group: LeaseGroup, journal: Journal, name_hash: number): boolean {
     const row = this.#journals.sections.abort.get(journal);
     if (row?.state !== AbortState.pending || name_hash === 0) return false;
-    if (row.was_dead === 0 && !group.workflows?.child_lifecycle.isReplaced(group, journal.key)) return false;
+    if (row.was_dead === 0 && !workflowsOf(group)?.child_lifecycle.isReplaced(group, journal.key)) return false;
     const step = this.#journals.find(journal, name_hash);
     if (step === undefined || step.is_open || !(step.is_failure || step.kind === StepKind.invoke)) return false;
     // A failure that follows another may be one of the clean-up.
@@ -73,11 +74,11 @@ export class CaughtAborts {
   /** Notes that a handler catches aborts. That includes an abort that came before the handler's first write. */
   startCatching(group: LeaseGroup, journal: Journal): void {
     if (this.#journals.sections.abort.get(journal) !== undefined) return;
-    const earlier = group.control?.aborts.get(journal.key);
+    const earlier = group.aborts?.rows.get(journal.key);
     if (earlier === undefined || earlier.is_forced === 1) this.#put(journal, AbortState.none, 0, null);
     else {
       this.#put(journal, AbortState.pending, group.leases.last, locationOf(earlier));
-      group.control?.aborts.remove(journal.key);
+      group.aborts?.rows.remove(journal.key);
     }
   }
 
@@ -117,14 +118,9 @@ export class CaughtAborts {
   endCleanUp(group: LeaseGroup, id: number): void {
     const row = this.of(group, id);
     if (row?.state !== AbortState.caught) return;
-    group.workflows?.spareChildrenOf(group, id);
+    workflowsOf(group)?.spareChildrenOf(group, id);
     if (row.is_repeated === 1) this.request(group, id, locationOf(row));
-    else group.control?.dropAbort(id);
-  }
-
-  /** Lets a pending or caught abort end its message. */
-  stopCatching(group: LeaseGroup, id: number): void {
-    if (this.stateOf(group, id) !== AbortState.none) group.control?.abort(id, null, true);
+    else group.aborts?.drop(id);
   }
 
   /** Forgets a pending or caught abort, and returns whether there was one. */

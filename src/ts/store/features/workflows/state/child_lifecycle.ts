@@ -56,7 +56,7 @@ import type { RecordLocation } from '../../../queue/tables/message_ref.js';
 import { type Details, NO_DETAILS } from '../../../queue/tables/outcomes.js';
 import { hasOpenUndos } from '../../../queue/tables/undo_marks.js';
 import { isUnfinished } from '../../../queue/unfinished.js';
-import { redriveAborted, redriveForFinalStep, staysInGroup } from '../../aborts/state/abort.js';
+import { abortDead, abortUnsettled, redriveAborted, redriveForFinalStep, staysInGroup } from './abort_requests.js';
 import { type Child, ChildAbort, ChildFlag, type Children, type StoppedChild } from './children.js';
 import type { Workflows } from './state.js';
 
@@ -100,7 +100,7 @@ export class ChildLifecycle {
       child.flags |= ChildFlag.is_final;
     // Its parent takes this end for a refusal, and undoes the steps on which the child relies.
     if ((ending === 'purged' || ending === 'expired') && child.flags & ChildFlag.fails_if_refused)
-      this.#partition.useControl().of(this.#partition.laneGroup(child.group_id)).excludeFromReplays(id);
+      this.#partition.useSparse().of(this.#partition.laneGroup(child.group_id)).aborts.excludeFromReplays(id);
     const details = detailsOf(group, id, ending, result);
     if (ending === 'dead_lettered' && hasFeature(this.#partition.level, 'dead_children')) {
       this.#becomeDead(child, details);
@@ -251,7 +251,7 @@ export class ChildLifecycle {
     if (child?.group_id !== group.entry.group_id || child.abort === ChildAbort.none) return;
     const is_forced = child.abort === ChildAbort.forced;
     if (is_forced || !group.isAbortRequested(id))
-      this.#partition.useControl().abort(id, this.#partition.laneGroup(child.group_id), null, is_forced);
+      abortUnsettled(this.#partition, this.#partition.laneGroup(child.group_id), id, { reason: null, is_forced });
   }
 
   /**
@@ -262,9 +262,8 @@ export class ChildLifecycle {
   #abortMessage({ key: id, group_id }: Child, reason: RecordLocation, is_replaced: boolean, now: CommandContext): void {
     const partition = this.#partition;
     const group = partition.laneGroup(group_id);
-    const control = partition.useControl();
     if (isUnfinished(partition, group, id)) {
-      if (!group.isAbortRequested(id)) control.abort(id, group, reason);
+      if (!group.isAbortRequested(id)) abortUnsettled(partition, group, id, { reason });
     } else if (this.#phaseOf(id) === 'dead') {
       if (this.#workflows.undos.isTooLate(group, id)) {
         // A parent that does not wait for the child has ended as aborted, so the final step must not run again by itself.
@@ -274,7 +273,7 @@ export class ChildLifecycle {
       const is_here = hasDeadLetter(group, id);
       const has_open_undos = hasOpenUndos(group, id);
       // Nothing would remove the mark of a message that has left the partition. `abortAgain` covers its return.
-      if (is_here || partition.copiesOf(id).length > 0) control.of(group).markDead(id, reason);
+      if (is_here || partition.copiesOf(id).length > 0) abortDead(partition, group, id, { reason });
       if (is_here && (has_open_undos || (is_replaced && staysInGroup(partition, group, id))))
         redriveAborted(group, id, now);
     }
@@ -350,10 +349,10 @@ function hasDeadLetter({ dead }: LeaseGroup, id: number): boolean {
 }
 
 /** The result of a message that has just been acknowledged, or the reason for which it has just failed. */
-function detailsOf({ control, dead, reasons }: LeaseGroup, id: number, ending: ChildEnding, result: Details): Details {
+function detailsOf({ aborts, dead, reasons }: LeaseGroup, id: number, ending: ChildEnding, result: Details): Details {
   // The value of a batch handler belongs to none of its messages, and must not fail an invoke.
   if (ending === 'acknowledged') return result.note === ResultNote.NOT_KEPT ? NO_DETAILS : result;
-  const reason = ending === 'dead_lettered' ? reasons.get(dead.last_position) : control?.aborts.get(id);
+  const reason = ending === 'dead_lettered' ? reasons.get(dead.last_position) : aborts?.rows.get(id);
   // A dead letter has no reason if its last lease expired, and `STORED` without a location tells the parent so. If the
   // parent may not see the child's details, `Children.report` removes the note too.
   return { location: reason ?? null, note: ending === 'dead_lettered' ? ResultNote.STORED : ResultNote.NONE };

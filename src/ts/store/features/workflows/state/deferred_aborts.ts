@@ -9,17 +9,19 @@ import { hasFeature } from '../../../queue/stored_levels.js';
 import { type Delivery, DeliveryState } from '../../../queue/tables/delivery.js';
 import { LOST } from '../../../queue/tables/lease_numbers.js';
 import type { RecordLocation } from '../../../queue/tables/message_ref.js';
+import { stopCatching } from './abort_requests.js';
 import { namesOf } from './dependents.js';
 import { isInvokeRedriven } from './join_repairs.js';
 import type { JournalNumber } from './journal_rows.js';
 import type { Journal } from './journals.js';
+import { workflowsOf } from './slot.js';
 import type { Part } from './spawned.js';
 import type { Workflows } from './state.js';
 import { NO_UNDOS } from './undos.js';
 
 /** Takes a message that an abort would end now. Returns true if it waits for its children instead. */
 export function deferAbort(group: LeaseGroup, delivery: Delivery): boolean {
-  const { workflows } = group;
+  const workflows = workflowsOf(group);
   const journal = workflows?.journals.get(group, delivery.id);
   if (!workflows || !journal?.parent || !hasFeature(workflows.level, 'deferred_aborts')) return false;
   // A journal that catches aborts has waited for its children already.
@@ -58,12 +60,12 @@ export function endDeferredAbort({ journals, undos, aborts, wall_ms }: Workflows
   undos.save(group, journal, { ...state, defers_abort: false, reason: null });
   const delivery = group.unsettled.get(id);
   if (delivery === undefined || state.reason === null || !aborts.isPendingIn(journal)) {
-    aborts.stopCatching(group, id);
+    stopCatching(group, id);
     return;
   }
-  group.control?.dropAbort(id);
+  group.aborts?.drop(id);
   journals.sections.abort.clear(journal);
-  group.workflows?.spareChildrenOf(group, id);
+  workflowsOf(group)?.spareChildrenOf(group, id);
   group.failed(delivery, wall_ms, { location: state.reason, note: ResultNote.NONE });
   group.deadLetter(delivery, wall_ms, state.reason);
 }

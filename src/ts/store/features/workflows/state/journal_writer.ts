@@ -11,8 +11,10 @@ import { hasFeature } from '../../../queue/stored_levels.js';
 import { type Delivery, DeliveryState } from '../../../queue/tables/delivery.js';
 import type { RecordLocation } from '../../../queue/tables/message_ref.js';
 import { locationOf } from '../../../queue/tables/row_table.js';
+import { useWorkflows } from './hooks.js';
 import { ENTRY_PLACES, type Entry, inFinishedOrder } from './journal_rows.js';
 import { type Journal, Phase, type SourcedEntry } from './journals.js';
+import { workflowsOf } from './slot.js';
 import { removeStarted } from './started_steps.js';
 import type { Workflows } from './state.js';
 import { setFirstVersion } from './versions.js';
@@ -58,7 +60,7 @@ export type EntryContent = Pick<Entry, 'kind' | 'name_hash' | 'is_open' | 'time_
 export function findLeased(group: LeaseGroup, { id, lease, generation }: WriteCommand): Admitted | undefined {
   const delivery = group.unsettled.get(id);
   if (delivery?.lease !== lease || delivery.state !== DeliveryState.IN_FLIGHT) return undefined;
-  const journals = group.workflows?.journals;
+  const journals = workflowsOf(group)?.journals;
   const journal = journals?.get(group, id);
   const row = journal && journals?.sections.generation.get(journal);
   if (row !== undefined && locationOf(row) !== null && row.generation !== generation) {
@@ -111,7 +113,7 @@ export function checkRoom(
 
 /** The answer to a repeated command. */
 export function repeated(group: LeaseGroup, journal: Journal | undefined, entries: readonly Entry[]): Answered {
-  const sourced = (journal && group.workflows?.journals.withSources(journal, entries)) ?? [];
+  const sourced = (journal && workflowsOf(group)?.journals.withSources(journal, entries)) ?? [];
   return {
     result: {
       entries: sourced,
@@ -134,7 +136,7 @@ export class JournalWriter {
   readonly #has_ranks: boolean;
 
   constructor(partition: Partition, group: LeaseGroup, { delivery, journal }: Admitted, command: WriteCommand) {
-    this.workflows = partition.useControl().useWorkflows();
+    this.workflows = useWorkflows(partition);
     const { journals, aborts } = this.workflows;
     this.journal = journal ?? journals.create(command.id);
     this.journal.phase = Phase.running;
@@ -209,6 +211,8 @@ export class JournalWriter {
   }
 }
 
-function isAborted({ control, workflows }: LeaseGroup, journal: Journal): boolean {
-  return control !== null && (control.isAborted(journal.key) || workflows?.aborts.isPendingIn(journal) === true);
+function isAborted(group: LeaseGroup, journal: Journal): boolean {
+  return (
+    group.sparse !== null && (group.isAborted(journal.key) || workflowsOf(group)?.aborts.isPendingIn(journal) === true)
+  );
 }

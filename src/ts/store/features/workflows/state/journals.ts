@@ -14,6 +14,7 @@ import {
   type RepeatRow,
   sectionsOf,
 } from './journal_rows.js';
+import { workflowsOf } from './slot.js';
 
 /** The numbers of journals start again here, so that every position is a safe integer. */
 const NUMBER_MAX = 2 ** 32;
@@ -189,7 +190,7 @@ export class Journals {
   waitOf(group: LeaseGroup, id: number): Entry | undefined {
     const journal = group.unsettled.get(id)?.is_suspended ? this.get(group, id) : undefined;
     // A message that waits for its replaced children is at no entry.
-    if (journal === undefined || group.workflows?.spawned.statsOf(journal.parent).replaced) return undefined;
+    if (journal === undefined || workflowsOf(group)?.spawned.statsOf(journal.parent).replaced) return undefined;
     return this.entries.entryAt(journal, journal.wait);
   }
 

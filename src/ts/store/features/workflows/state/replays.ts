@@ -9,6 +9,7 @@ import type { StepBudget } from '../../../queue/step_budget.js';
 import { locationOf, NO_RECORD } from '../../../queue/tables/row_table.js';
 import { ENTRY_PLACES, type Entry, isTimeout, isUnread, type Signal } from './journal_rows.js';
 import { type Journal, type Journals, Phase } from './journals.js';
+import { workflowsOf } from './slot.js';
 import { isJoined, NO_CHILDREN } from './spawned.js';
 
 /** Where a journal has steps that took effect before a redrive renewed the message's keys. */
@@ -19,7 +20,7 @@ const ROW_COST = 0.1;
 
 /** Replaces a journal by one that has only its signals and timeouts. Calling it twice has the effect of one call. */
 export function rewindJournal(group: LeaseGroup, id: number, steps: StepBudget, is_renewed: boolean): void {
-  const { workflows } = group;
+  const workflows = workflowsOf(group);
   const journal = workflows?.journals.get(group, id);
   if (workflows === null || journal === undefined) return;
   const { journals } = workflows;
@@ -71,12 +72,12 @@ export function noteEndOfRun(journals: Journals, journal: Journal): void {
 
 /** Notes that a redrive has renewed the keys of a message whose journal it keeps. */
 export function noteEarlierKeys(group: LeaseGroup, id: number): void {
-  const journals = group.workflows?.journals;
+  const journals = workflowsOf(group)?.journals;
   const journal = journals?.get(group, id);
   if (journals === undefined || journal === undefined) return;
   const { restart } = journals.sections;
   // The next lease finds the unfinished steps, whose first keys may have had effects.
-  if (group.workflows?.undos.has(journal))
+  if (workflowsOf(group)?.undos.has(journal))
     restart.put({
       key: restart.keyOf(journal),
       from_step_hash: restart.get(journal)?.from_step_hash ?? 0,
@@ -90,7 +91,7 @@ export function noteEarlierKeys(group: LeaseGroup, id: number): void {
 
 /** Reverses `noteEarlierKeys` for a replay with `new_keys`, after which every step is meant to take effect again. */
 export function dropEarlierKeys(group: LeaseGroup, id: number): void {
-  const journals = group.workflows?.journals;
+  const journals = workflowsOf(group)?.journals;
   const journal = journals?.get(group, id);
   if (journals !== undefined && journal !== undefined && journals.sections.replay.get(journal) !== undefined)
     setEarlierKeys(journals, journal, EarlierKeys.nowhere);

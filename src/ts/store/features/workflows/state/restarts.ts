@@ -12,6 +12,7 @@ import { CONTINUED } from '../../../queue/tables/lease_numbers.js';
 import type { RecordLocation } from '../../../queue/tables/message_ref.js';
 import { NO_RECORD } from '../../../queue/tables/row_table.js';
 import { followsRefusedAck } from '../../forwarding/state/ack_with_sends.js';
+import { waitingSendsOf } from '../../forwarding/state/waiting_sends.js';
 import { AbortState } from './aborts.js';
 import { hasChildren, removalFrom } from './dependents.js';
 import { failedInvokesOf, failedJoinOf, recountRedrivenChildren } from './join_repairs.js';
@@ -27,6 +28,7 @@ import {
 } from './journal_writer.js';
 import type { Journal } from './journals.js';
 import { noteEndOfRun } from './replays.js';
+import { workflowsOf } from './slot.js';
 import { NO_CHILDREN } from './spawned.js';
 import { replaceChildren } from './spawns.js';
 import type { Workflows } from './state.js';
@@ -48,9 +50,9 @@ export function checkContinue(partition: Partition, group: LeaseGroup, command: 
     if (group.leases.endingOf(command.lease) === CONTINUED) return { result: null };
     throw leaseLost();
   }
-  if (group.workflows?.undos.mustUndo(leased.journal)) return MUST_UNDO;
+  if (workflowsOf(group)?.undos.mustUndo(leased.journal)) return MUST_UNDO;
   const { sends } = command;
-  if (sends.length > 0 && (!partition.waiting_sends.hasRoom(sends) || followsRefusedAck(leased.delivery))) {
+  if (sends.length > 0 && (!waitingSendsOf(partition).hasRoom(sends) || followsRefusedAck(leased.delivery))) {
     const problem = `queue "${partition.queue.name}" has no room for more waiting sends`;
     throw new LimitError('queue_full', 'waiting_sends', `${problem}, so the workflow keeps its journal and its lease`);
   }
@@ -67,7 +69,7 @@ export function applyContinue(
   const leased = checkContinue(partition, group, command);
   if ('result' in leased) return leased.result;
   const { delivery } = leased;
-  for (const message of command.sends) partition.waiting_sends.add(message, now);
+  for (const message of command.sends) waitingSendsOf(partition).add(message, now);
   const writer = new JournalWriter(partition, group, leased, command);
   const { workflows, journal } = writer;
   const { entries, sections } = workflows.journals;
@@ -96,18 +98,18 @@ export function applyContinue(
 export function restart(group: LeaseGroup, id: number, from_step_hash: number, now: CommandContext): void {
   // An aborted workflow cannot repeat such a step, and would never reach the `catch` that undoes it.
   const keeps_step =
-    hasFeature(now.level, 'lasting_aborts') && group.workflows?.aborts.follows(group, id, from_step_hash);
+    hasFeature(now.level, 'lasting_aborts') && workflowsOf(group)?.aborts.follows(group, id, from_step_hash);
   restartJournal(group, id, keeps_step ? 0 : from_step_hash, now);
-  group.workflows?.child_lifecycle.abortAgain(group, id);
+  workflowsOf(group)?.child_lifecycle.abortAgain(group, id);
 }
 
 function restartJournal(group: LeaseGroup, id: number, from_step_hash: number, now: CommandContext): void {
-  const journals = group.workflows?.journals;
+  const journals = workflowsOf(group)?.journals;
   const journal = journals?.get(group, id);
   if (journal === undefined || journals === undefined || !hasFeature(now.level, 'workflow_control')) return;
-  if (journals.failedStepOf(group, id) !== undefined) group.workflows?.forgetFailedStep(journal);
+  if (journals.failedStepOf(group, id) !== undefined) workflowsOf(group)?.forgetFailedStep(journal);
   const may_have_failed_join = journal.parent !== 0 && hasFeature(now.level, 'join_repairs');
-  const is_finished = journal.entries === journal.finished && !group.workflows?.undos.isUndoing(journal);
+  const is_finished = journal.entries === journal.finished && !workflowsOf(group)?.undos.isUndoing(journal);
   if (from_step_hash === 0 && is_finished && !may_have_failed_join) return;
   const { restart: section } = journals.sections;
   const earlier = section.get(journal);
@@ -117,13 +119,13 @@ function restartJournal(group: LeaseGroup, id: number, from_step_hash: number, n
     is_renewed: earlier?.is_renewed ?? 0,
   });
   const may_replace = from_step_hash !== 0 && journal.parent !== 0 && hasFeature(now.level, 'replaced_children');
-  const parts = may_replace ? (group.workflows?.spawned.parts.count ?? 0) : 0;
+  const parts = may_replace ? (workflowsOf(group)?.spawned.parts.count ?? 0) : 0;
   if (now.steps().take(ENTRY_COST * journal.entries + PART_COST * parts)) finishRestart(group, id);
 }
 
 /** Makes the changes that `restart` has put off, if there are any. */
 export function finishRestart(group: LeaseGroup, id: number): void {
-  const { workflows } = group;
+  const workflows = workflowsOf(group);
   const journal = workflows?.journals.get(group, id);
   const request = journal && workflows?.journals.sections.restart.get(journal);
   if (workflows === null || journal === undefined || request === undefined) return;
@@ -153,7 +155,11 @@ export function finishRestart(group: LeaseGroup, id: number): void {
     raiseGeneration(workflows, journal, workflows.wall_ms);
     journals.countRepeats(journal, [...renewed]);
     const abort = aborts.of(group, id);
-    if (abort?.state === AbortState.caught && removed.has(abort.name_hash)) group.control?.uncatchAbort(id);
+    if (abort?.state === AbortState.caught && removed.has(abort.name_hash)) {
+      // The failure that has caught the abort is gone, so the abort is pending again. Below level 7, it ends.
+      if (hasFeature(workflows.level, 'lasting_aborts')) workflows.aborts.uncatch(group, id);
+      else group.aborts?.drop(id);
+    }
   }
   const sourced = journals.withSources(journal, kept);
   const carried_bytes = journals.sections.generation.get(journal)?.length ?? 0;

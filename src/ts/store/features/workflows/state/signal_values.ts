@@ -10,6 +10,7 @@ import { QueueError } from '../../../../protocol/queues/errors.js';
 import type { LeaseGroup } from '../../../queue/lease_group.js';
 import type { RecordLocation } from '../../../queue/tables/message_ref.js';
 import { itemChecksum } from '../../../shared/item_checksum.js';
+import { workflowsOf } from './slot.js';
 
 /** The fingerprint of a signal's value. It is never 0. */
 export function signalFingerprintOf({ record }: SignalCommand): number {
@@ -32,7 +33,7 @@ export function signalConflictError({ id_hash }: SignalCommand): QueueError {
 }
 
 function fingerprintsIn(group: LeaseGroup, { id, name_hash, id_hash }: SignalCommand): number[] {
-  const journals = group.workflows?.journals;
+  const journals = workflowsOf(group)?.journals;
   const journal = journals?.get(group, id);
   if (journals === undefined || journal === undefined) return [];
   const ofId = (hash: number): number =>

@@ -13,11 +13,13 @@ import { hasFeature } from '../../../queue/stored_levels.js';
 import type { RecordLocation } from '../../../queue/tables/message_ref.js';
 import { NO_RECORD } from '../../../queue/tables/row_table.js';
 import { isUnfinished } from '../../../queue/unfinished.js';
+import { useWorkflows } from './hooks.js';
 import { ENTRY_PLACES, type Entry, isTimeout, isUnread, type Signal } from './journal_rows.js';
 import type { Moment } from './journal_writer.js';
 import { type Journal, type Journals, Phase } from './journals.js';
 import { finishRestart } from './restarts.js';
 import { hasOtherValue, signalConflictError, signalFingerprintOf } from './signal_values.js';
+import { workflowsOf } from './slot.js';
 import { endNewJournal, keepsSignals } from './unhandled.js';
 import { hasWatchedCopy, watchSignal } from './watched_signals.js';
 
@@ -88,7 +90,7 @@ export function applySignal(partition: Partition, command: SignalCommand, now: C
   const fingerprint = hasFeature(now.level, 'signal_conflicts') ? signalFingerprintOf(command) : 0;
   const marks = { id_hash: has_reads ? id_hash : 0, is_watched, fingerprint };
   for (const { group, signals, is_full, is_late: has_ended_wait } of recipients) {
-    const workflows = partition.useControl().useWorkflows();
+    const workflows = useWorkflows(partition);
     const { journals } = workflows;
     const earlier = journals.get(group, id);
     const journal = earlier ?? journals.create(id);
@@ -133,7 +135,7 @@ export function endsWait({ groups }: Partition, { id, name_hash }: SignalCommand
 
 /** Whether the signal that a group has in place of this one was late or missed. Undefined if it has none. */
 function findCopy(group: LeaseGroup, { id, name_hash, id_hash }: SignalCommand): boolean | undefined {
-  const journals = group.workflows?.journals;
+  const journals = workflowsOf(group)?.journals;
   const journal = journals?.get(group, id);
   if (journals === undefined || journal === undefined) return undefined;
   if (id_hash !== 0) {
@@ -151,7 +153,7 @@ function findCopy(group: LeaseGroup, { id, name_hash, id_hash }: SignalCommand):
 function recipientOf(group: LaneGroup, command: SignalCommand, { wall_ms, level }: Moment): Recipient {
   const { id, name_hash, sent_ms, first_verdict } = command;
   const was_late = first_verdict === Verdict.late;
-  const journals = group.workflows?.journals;
+  const journals = workflowsOf(group)?.journals;
   const journal = journals?.get(group, id);
   if (journals === undefined || journal === undefined) return { group, signals: [], is_late: was_late, is_full: false };
   const [signals, entry] = [journals.entries.signalsOf(journal), journals.find(journal, name_hash)];
@@ -171,7 +173,7 @@ function recipientOf(group: LaneGroup, command: SignalCommand, { wall_ms, level 
 
 /** Whether the last wait of a journal is still open, and would read a signal. */
 function awaits(group: LeaseGroup, id: number, name_hash: number): boolean {
-  const journals = group.workflows?.journals;
+  const journals = workflowsOf(group)?.journals;
   const journal = journals?.get(group, id);
   const wait = openWaitOf(group, id);
   if (journal === undefined || wait === undefined) return false;
@@ -185,7 +187,7 @@ function awaitsAny(group: LeaseGroup, id: number, name_hash: number): boolean {
 }
 
 function openWaitOf(group: LeaseGroup, id: number): Entry | undefined {
-  const journals = group.workflows?.journals;
+  const journals = workflowsOf(group)?.journals;
   const journal = journals?.get(group, id);
   const wait = journal && journals?.entries.entryAt(journal, journal.wait);
   return wait?.is_open ? wait : undefined;

@@ -6,12 +6,14 @@ import type { CommandContext } from '../../../queue/command.js';
 import type { LeaseGroup } from '../../../queue/lease_group.js';
 import type { Partition } from '../../../queue/partition.js';
 import { hasFeature } from '../../../queue/stored_levels.js';
+import { waitingSendsOf } from '../../forwarding/state/waiting_sends.js';
 import { endDeferredAbort, noteLateAbort } from './deferred_aborts.js';
 import { namesOf } from './dependents.js';
 import { Recoveries } from './join_repairs.js';
 import { ChildMark, RECOVERED, REFUSAL, type SpawnRow } from './journal_rows.js';
 import type { JournalWriter } from './journal_writer.js';
 import type { Journal, Journals } from './journals.js';
+import { workflowsOf } from './slot.js';
 import { isJoined, NO_CHILDREN, type Parent, type Part, type PartitionName } from './spawned.js';
 import type { Workflows } from './state.js';
 
@@ -29,13 +31,14 @@ export function nextChildIndex({ journals, spawned }: Workflows, journal: Journa
  * children that the spawn had before.
  */
 export function addChildren(
-  { waiting_sends }: Partition,
+  partition: Partition,
   { workflows, journal }: JournalWriter,
   { entry: { group_id } }: LeaseGroup,
   { name_hash, sends, is_recursive }: StepCommand,
   stored: number,
   now: CommandContext,
 ): void {
+  const waiting_sends = waitingSendsOf(partition);
   const { spawned, journals } = workflows;
   const { spawns } = journals.sections;
   const [first_number = 0] = sends.map((message) => waiting_sends.add(message, now));
@@ -124,12 +127,9 @@ export function isRedriven({ spawned, journals }: Workflows, to: PartitionName, 
 }
 
 /** Applies reports on children, and wakes the parents whose waits are over. Returns the number of first outcomes. */
-export function countChildren(
-  { control, groups }: Partition,
-  command: ChildrenEndedCommand,
-  now: CommandContext,
-): number {
-  const workflows = control?.workflows;
+export function countChildren(partition: Partition, command: ChildrenEndedCommand, now: CommandContext): number {
+  const { groups } = partition;
+  const workflows = workflowsOf(partition);
   if (!workflows) return 0;
   const { spawned } = workflows;
   const recoveries = hasFeature(now.level, 'join_repairs') ? new Recoveries(workflows, now) : undefined;

@@ -3,12 +3,14 @@ import type { StartRecord, StepCommand } from '../../../../protocol/messages.js'
 import { checkArgument } from '../../../../protocol/queues/errors.js';
 import { checkLimit, DECLARED_STEPS_MAX, StepKind } from '../../../../protocol/queues/workflows.js';
 import type { CommandContext } from '../../../queue/command.js';
+import { LaneGroup } from '../../../queue/lanes/lane_group.js';
 import type { LeaseGroup } from '../../../queue/lease_group.js';
 import type { Partition } from '../../../queue/partition.js';
-import { renewalOf } from '../../identities/state/new_keys.js';
+import { renewalOf } from '../../identities/state/identities.js';
 import { AbortState } from './aborts.js';
 import type { StartRow } from './journal_rows.js';
 import { type Admitted, findLeased, JournalWriter, leaseLost, repeated, type StepResult } from './journal_writer.js';
+import { workflowsOf } from './slot.js';
 import { addStarted, isNewStart } from './started_steps.js';
 import { applyStep } from './steps.js';
 import { NO_UNDOS, StartState } from './undos.js';
@@ -31,9 +33,10 @@ export function checkStart(
   const { id, lease } = command;
   const leased = findLeased(group, command);
   // A replay would remove the record while the action runs.
-  if (leased === undefined || group.control?.isBeingReplayed(id)) throw leaseLost();
+  if (leased === undefined || (group instanceof LaneGroup && group.is_behind && group.sparse?.awaitsReplay(id)))
+    throw leaseLost();
   const { delivery, journal } = leased;
-  const { workflows } = group;
+  const workflows = workflowsOf(group);
   if (is_plain) {
     const is_new = !workflows || !journal || isNewStart(workflows.journals, journal, name_hash, command.version);
     return { delivery, journal, verdict: is_new ? 'new' : 'known' };
@@ -69,7 +72,7 @@ export function applyStepAndStart(
   const result =
     command.name_hash === 0 ? repeated(group, journal, []).result : applyStep(partition, group, command, now);
   if (verdict === 'new') {
-    const admitted = { delivery, journal: group.workflows?.journals.get(group, command.id) };
+    const admitted = { delivery, journal: workflowsOf(group)?.journals.get(group, command.id) };
     const writer = new JournalWriter(partition, group, admitted, command);
     if (start.is_plain) {
       addStarted(writer.workflows.journals, writer.journal, start, command, now);
@@ -117,7 +120,7 @@ function checkFirstStart(partition: Partition, group: LeaseGroup, id: number): v
     'begin',
   );
   checkArgument(
-    group.workflows?.aborts.stateOf(group, id) !== AbortState.caught,
+    workflowsOf(group)?.aborts.stateOf(group, id) !== AbortState.caught,
     `${subject} cannot follow a caught abort: remove that option from the steps of the clean-up`,
     'begin',
   );

@@ -6,10 +6,11 @@
 
 import type { ChildEnding } from '../../../../protocol/queues/workflows.js';
 import type { LeaseGroup } from '../../../queue/lease_group.js';
-import type { NamedTable, Partition } from '../../../queue/partition.js';
+import type { Partition } from '../../../queue/partition.js';
 import { hasFeature } from '../../../queue/stored_levels.js';
 import { DeliveryState } from '../../../queue/tables/delivery.js';
 import type { MessageRef } from '../../../queue/tables/message_ref.js';
+import type { NamedTable } from '../../../queue/tables/message_table.js';
 import { type MessageTable, TableId } from '../../../queue/tables/message_table.js';
 import { NO_DETAILS } from '../../../queue/tables/outcomes.js';
 import { NO_RECORD } from '../../../queue/tables/row_table.js';
@@ -56,8 +57,6 @@ export class Workflows {
   failed_child_count = 0;
   /** When a message with a journal, or a child, last moved to the dead-letter queue. */
   forwarded_ms = 0;
-  /** The dead-letter queue has none of the messages that moved there up to this time. */
-  released_ms = 0;
   readonly #partition: Partition;
   /** The latest ones, until the master logs them. They are not replicated. */
   readonly #unread_ends: UnreadEnd[] = [];
@@ -77,6 +76,15 @@ export class Workflows {
   get needs_children(): boolean {
     const taken = [...this.#partition.groups.values()].reduce((sum, { unsettled }) => sum + unsettled.count, 0);
     return this.children.unfinished.count < taken + NEW_CHILDREN_MAX;
+  }
+
+  /** The dead-letter queue has none of the messages that moved there up to this time. */
+  get released_ms(): number {
+    return this.#partition.useSparse().released_ms;
+  }
+
+  set released_ms(wall_ms: number) {
+    this.#partition.useSparse().released_ms = wall_ms;
   }
 
   /** The wall time of the command that is being applied. */
@@ -132,7 +140,7 @@ export class Workflows {
 
   /** Notes that a group has finished a message. Only the first outcome of a child counts. */
   ended(group: LeaseGroup, id: number, outcome: ChildEnding, result = NO_DETAILS): void {
-    const ending = group.control?.isAborted(id) ? 'aborted' : outcome;
+    const ending = group.isAborted(id) ? 'aborted' : outcome;
     this.child_lifecycle.ended(group, id, ending, result);
     const journal = this.journals.get(group, id);
     if (journal !== undefined) this.#endJournal(group, journal, ending);
@@ -178,7 +186,7 @@ export class Workflows {
   /** Lets ticks drop the journals whose messages moved to the dead-letter queue at or before a time. */
   releaseJournals(through_ms: number): void {
     this.released_ms = Math.max(this.released_ms, through_ms);
-    this.#partition.control?.startSweep();
+    this.#partition.sparse?.startSweep();
   }
 
   /** Brings the rows of a message up to date after it was removed without a call of `ended`, as in a purge. */

@@ -8,6 +8,8 @@ import type { CommandContext } from '../../../queue/command.js';
 import type { LeaseGroup } from '../../../queue/lease_group.js';
 import type { Partition } from '../../../queue/partition.js';
 import { NO_RECORD } from '../../../queue/tables/row_table.js';
+import { waitingSendsOf } from '../../forwarding/state/waiting_sends.js';
+import { stopCatching } from './abort_requests.js';
 import { type Entry, inFinishedOrder } from './journal_rows.js';
 import {
   type Admitted,
@@ -21,6 +23,7 @@ import {
   repeated,
   type StepResult,
 } from './journal_writer.js';
+import { workflowsOf } from './slot.js';
 import { addChildren, nextChildIndex } from './spawns.js';
 
 /** The record of an undo has only a name. One up to this size is admitted beyond the limits of its journal. */
@@ -48,12 +51,12 @@ export function checkStep(
   const leased = findLeased(group, command);
   if (leased === undefined) throw leaseLost();
   const { delivery, journal } = leased;
-  const earlier = group.workflows?.journals.find(journal, name_hash);
+  const earlier = workflowsOf(group)?.journals.find(journal, name_hash);
   if (earlier !== undefined) {
     checkKind(earlier, kind);
     if (!earlier.is_open || kind === StepKind.invoke) return repeated(group, journal, [earlier]);
   }
-  const undos = group.workflows?.undos;
+  const undos = workflowsOf(group)?.undos;
   const is_undo = undos?.checkUndo(journal, command.undone_hash) === true && record.length <= UNDO_BYTES_MAX;
   if (!is_undo) checkRoom(journal, earlier, record.length, level);
   if (kind === StepKind.run) return { delivery, journal, earlier, is_undo, sends: [] };
@@ -66,9 +69,10 @@ export function checkStep(
   const sends = command.sends.slice(stored - first_index);
   if (earlier !== undefined && sends.length === 0 && !command.done) return repeated(group, journal, [earlier]);
   checkArgument(!undos?.isUndoing(journal), 'a workflow cannot spawn children while it undoes its steps');
-  const next_index = journal && group.workflows ? nextChildIndex(group.workflows, journal) : 0;
+  const workflows = workflowsOf(group);
+  const next_index = journal && workflows ? nextChildIndex(workflows, journal) : 0;
   checkLimit(next_index + sends.length, CHILDREN_MAX, 'a message', 'children', 'divide them among several parents');
-  if (sends.length > 0 && !partition.waiting_sends.hasRoom(sends)) {
+  if (sends.length > 0 && !waitingSendsOf(partition).hasRoom(sends)) {
     const problem = `too many messages wait for room in queue "${sends[0]?.queue}"`;
     throw new LimitError('queue_full', 'waiting_sends', problem, 'repeat this part of the spawn later');
   }
@@ -104,14 +108,14 @@ export function checkFailure(group: LeaseGroup, command: FailStepCommand, { leve
   const leased = findLeased(group, command);
   if (leased === undefined) throw leaseLost();
   const { delivery, journal } = leased;
-  const undos = group.workflows?.undos;
+  const undos = workflowsOf(group)?.undos;
   if (command.after === AfterFailure.refused) {
     const is_open = journal !== undefined && undos?.openFinal(journal, command.name_hash) !== undefined;
     return is_open ? { delivery, journal, earlier: undefined, is_undo: true } : repeated(group, journal, []);
   }
   if (command.after === AfterFailure.end)
     return { delivery, journal, earlier: undefined, is_undo: undos?.isUndoing(journal) === true };
-  const earlier = group.workflows?.journals.find(journal, command.name_hash);
+  const earlier = workflowsOf(group)?.journals.find(journal, command.name_hash);
   if (earlier?.is_open === false) return repeated(group, journal, [earlier]);
   if (earlier !== undefined && command.after === AfterFailure.retry) {
     checkKind(earlier, StepKind.run);
@@ -150,8 +154,7 @@ export function applyFailure(
     if (name_hash !== 0 || !command.is_exhausted)
       failed_step.put({ key: failed_step.keyOf(journal), ...(name_hash === 0 ? NO_RECORD : record) });
     const result = writer.save();
-    if (is_abort || (!has_undos && workflows.aborts.isCleanedUp(group, journal, name_hash)))
-      workflows.aborts.stopCatching(group, id);
+    if (is_abort || (!has_undos && workflows.aborts.isCleanedUp(group, journal, name_hash))) stopCatching(group, id);
     return result;
   }
   if (after === AfterFailure.retry) {

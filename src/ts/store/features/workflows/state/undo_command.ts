@@ -9,10 +9,12 @@ import { interrupt } from '../../../queue/settle.js';
 import type { Delivery } from '../../../queue/tables/delivery.js';
 import { SUSPENDED } from '../../../queue/tables/lease_numbers.js';
 import type { RecordLocation } from '../../../queue/tables/message_ref.js';
+import { stopCatching } from './abort_requests.js';
 import { namesOf } from './dependents.js';
 import type { StartRow } from './journal_rows.js';
 import { type Admitted, bytesMaxAt, findLeased, JournalWriter, leaseLost } from './journal_writer.js';
 import { finishRestart } from './restarts.js';
+import { workflowsOf } from './slot.js';
 import { replaceChildren } from './spawns.js';
 import { isDue, NO_UNDOS, type UndoState } from './undos.js';
 
@@ -32,7 +34,7 @@ export function checkUndo(group: LeaseGroup, command: UndoCommand): Admitted | {
     if (group.leases.endingOf(command.lease) === SUSPENDED) return { result: null };
     throw leaseLost();
   }
-  const undos = group.workflows?.undos;
+  const undos = workflowsOf(group)?.undos;
   if (group.isAbortRequested(command.id) || undos?.isUndoing(leased.journal)) return leased;
   checkArgument(command.reason.length > 0, 'the message has no abort, so its undos need a reason', 'reason');
   return undos?.has(leased.journal) && !undos.isTooLate(group, command.id) ? leased : { result: { reason: null } };
@@ -49,7 +51,7 @@ export function applyUndo(
   if ('result' in admitted) return admitted.result;
   const { id } = command;
   const { delivery } = admitted;
-  if (group.control?.isAborted(id) || !group.workflows?.undos.has(admitted.journal))
+  if (group.isAborted(id) || !workflowsOf(group)?.undos.has(admitted.journal))
     return endAsAborted(group, delivery, now);
   const writer = new JournalWriter(partition, group, admitted, command);
   const { workflows, journal } = writer;
@@ -93,7 +95,7 @@ function begin(writer: JournalWriter, state: UndoState, { reason }: UndoCommand,
 
 /** Drops the abort, because a child has finished its work nonetheless. A refusal still makes its dead letter. */
 function giveUp({ workflows, journal }: JournalWriter, group: LeaseGroup, state: UndoState): void {
-  group.control?.dropAbort(journal.key);
+  group.aborts?.drop(journal.key);
   workflows.spareChildrenOf(group, journal.key);
   if (state.restarts) state.reason = null;
   state.undoes_all = state.reason !== null;
@@ -122,7 +124,7 @@ function finishInvokes(writer: JournalWriter, due: readonly StartRow[], now: Com
 }
 
 function endAsAborted(group: LeaseGroup, delivery: Delivery, now: CommandContext): null {
-  group.workflows?.aborts.stopCatching(group, delivery.id);
+  stopCatching(group, delivery.id);
   // An aborted message ends with its lease.
   return deliverAgain(group, delivery, now);
 }

@@ -6,6 +6,7 @@
 import type { UndoStatus } from '../../../../protocol/messages.js';
 import { checkArgument } from '../../../../protocol/queues/errors.js';
 import type { LeaseGroup } from '../../../queue/lease_group.js';
+import { isPurgedOrExpired } from '../../../queue/outcome.js';
 import type { Partition } from '../../../queue/partition.js';
 import type { RecordLocation } from '../../../queue/tables/message_ref.js';
 import { locationOf, NO_RECORD } from '../../../queue/tables/row_table.js';
@@ -13,6 +14,7 @@ import { markUndos } from '../../../queue/tables/undo_marks.js';
 import { AbortState } from './aborts.js';
 import type { JournalNumber, StartRow } from './journal_rows.js';
 import { type Journal, type Journals, Phase } from './journals.js';
+import { workflowsOf } from './slot.js';
 
 /** The states of a start record. */
 export const StartState = {
@@ -153,7 +155,7 @@ export class Undos {
   /** Whether a workflow ignores an abort that is not forced, and undoes nothing after a refusal. */
   isTooLate(group: LeaseGroup, id: number): boolean {
     const state = this.#stateOf(group, id);
-    return state !== undefined && (state.finals > 0 || isSettled(state)) && !group.control?.isAborted(id);
+    return state !== undefined && (state.finals > 0 || isSettled(state)) && !group.isAborted(id);
   }
 
   /** Whether an abort is too late only because a final step has begun, whose outcome is unknown. */
@@ -200,7 +202,7 @@ export class Undos {
     const is_too_late = state !== undefined && this.isTooLate(group, id);
     if (state === undefined || !(state.has_undos || is_too_late)) return undefined;
     const has_begun = state.restarts || (state.undoes_all && !state.is_irreversible);
-    const is_undoing = has_begun && !state.is_done && !group.control?.isAborted(id);
+    const is_undoing = has_begun && !state.is_done && !group.isAborted(id);
     return { pending: is_too_late ? 0 : state.pending, undone: state.undone, is_undoing, is_too_late };
   }
 
@@ -240,7 +242,7 @@ export class Undos {
     this.#journals.sections.starts.put({ ...start, state: StartState.refused, lease });
     this.save(group, journal, { ...state, finals: state.finals - 1 });
     // The parent of a child may be waiting for it to end, after an abort that was too late.
-    group.workflows?.child_lifecycle.abortAgain(group, journal.key);
+    workflowsOf(group)?.child_lifecycle.abortAgain(group, journal.key);
   }
 
   /** Notes that a child of a spawn or an invoke of the present round has been acknowledged. */
@@ -269,9 +271,9 @@ export class Undos {
     const has_ended = this.#journals.get(group, id)?.phase === Phase.ended;
     // A workflow without a state of its own may have been acknowledged before this report.
     const has_failed = group.isAbortRequested(id) || group.dead.firstWithId(id) !== undefined;
-    const was_acknowledged = has_ended && !has_failed && !this.#partition.isPurgedOrExpired(group, id);
+    const was_acknowledged = has_ended && !has_failed && !isPurgedOrExpired(this.#partition, group, id);
     this.save(group, journal, { ...(this.of(journal) ?? { ...NO_UNDOS, was_acknowledged }), child_had_undo: true });
-    group.workflows?.child_lifecycle.reportUndo(group, id);
+    workflowsOf(group)?.child_lifecycle.reportUndo(group, id);
   }
 
   acknowledged(group: LeaseGroup, journal: JournalName): void {
@@ -330,7 +332,7 @@ export class Undos {
   }
 
   #mark(group: LeaseGroup, id: number, state: UndoState): void {
-    const has_open_undos = mayStillUndo(state) && !group.control?.isAborted(id);
+    const has_open_undos = mayStillUndo(state) && !group.isAborted(id);
     // A redrive renews the keys of undone steps only after its last undo.
     const blocks_replay = (state.had_undo || state.child_had_undo) && (!state.was_acknowledged || state.restarts);
     markUndos(this.#partition, group, id, { has_open_undos, blocks_replay });

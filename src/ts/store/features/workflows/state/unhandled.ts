@@ -6,16 +6,18 @@
 
 import type { CommandContext } from '../../../queue/command.js';
 import type { LaneGroup } from '../../../queue/lanes/lane_group.js';
+import { isPurgedOrExpired, lastOutcomeOf } from '../../../queue/outcome.js';
 import type { Partition } from '../../../queue/partition.js';
 import { isUnfinished } from '../../../queue/unfinished.js';
-import { lastOutcomeOf } from '../../results/state/status.js';
+import { countRedrive } from '../../identities/state/identities.js';
 import { restart } from './restarts.js';
+import { workflowsOf } from './slot.js';
 
 /** Whether a group has purged a message or let it expire, or every group has skipped it. */
 export function leftUnhandled(partition: Partition, group: LaneGroup, id: number): boolean {
   if (!partition.settings.stable_keys || group.isAbortRequested(id) || isUnfinished(partition, group, id)) return false;
   if (group.dead.count > 0 && group.dead.firstWithId(id) !== undefined) return false;
-  if (!partition.isPurgedOrExpired(group, id)) return isSkippedByAll(partition, id);
+  if (!isPurgedOrExpired(partition, group, id)) return isSkippedByAll(partition, id);
   // If only a replay was discarded, the message may have had its effects.
   return !partition.copiesOf(id).some(({ position }) => group.outcomes.finished_before.has(position));
 }
@@ -30,16 +32,17 @@ export function keepsSignals(partition: Partition, group: LaneGroup, id: number)
 
 /** Ends a journal that a signal has created for a message that `keepsSignals`. */
 export function endNewJournal(partition: Partition, group: LaneGroup, id: number): void {
-  const { workflows } = group;
+  const workflows = workflowsOf(group);
   workflows?.endUnstarted(group, id);
   if (hasMoved(partition, group, id)) workflows?.forwarded(group, id);
 }
 
 /** Returns an unhandled message to the backlog, so that an abort treats it like any other: it may have a clean-up to run. */
 export function bringBack(partition: Partition, group: LaneGroup, id: number, now: CommandContext): void {
-  if (partition.useControl().purged_delays.restore(group, id)) return;
+  if (partition.useSparse().purged_delays.restore(group, id)) return;
   const [first] = partition.copiesOf(id);
   if (first === undefined) return;
+  countRedrive(group, first.id);
   group.enterAgain(first, now.wall_ms);
   restart(group, id, 0, now);
 }

@@ -1,6 +1,7 @@
 /** The version under which a workflow began. A journal without the row `version` began under version 0, or not yet. */
 import type { LeaseGroup } from '../../../queue/lease_group.js';
 import type { Journal, Journals } from './journals.js';
+import { workflowsOf } from './slot.js';
 import type { Workflows } from './state.js';
 
 /** The version of a workflow, or undefined if it has not begun. Signals and aborts alone do not begin it. */
@@ -26,10 +27,9 @@ export function setVersion({ sections }: Journals, journal: Journal, version: nu
  * The version that a redrive or a replay must keep. A journal without entries needs a row for version 0, which only a
  * queue with `stable_keys` spends on every workflow.
  */
-export function lastingVersionOf(
-  { settings, workflows }: LeaseGroup,
-  journal: Journal | undefined,
-): number | undefined {
+export function lastingVersionOf(group: LeaseGroup, journal: Journal | undefined): number | undefined {
+  const { settings } = group;
+  const workflows = workflowsOf(group);
   const version = journal && workflows ? versionOf(workflows.journals, journal) : undefined;
   return settings.stable_keys ? version : version || undefined;
 }

@@ -13,6 +13,7 @@ import { interrupt } from '../../../queue/settle.js';
 import { hasFeature } from '../../../queue/stored_levels.js';
 import type { Delivery } from '../../../queue/tables/delivery.js';
 import { SUSPENDED } from '../../../queue/tables/lease_numbers.js';
+import { isAbortPending } from './abort_requests.js';
 import { hasRedrivenChildren, isInvokeRedriven } from './join_repairs.js';
 import { type Entry, inFinishedOrder, isTimeout, isUnread, type Signal } from './journal_rows.js';
 import {
@@ -30,6 +31,7 @@ import {
   type StepResult,
 } from './journal_writer.js';
 import type { Journal } from './journals.js';
+import { workflowsOf } from './slot.js';
 import { isJoined, NO_CHILDREN } from './spawned.js';
 import { divideFailures } from './spawns.js';
 
@@ -73,7 +75,7 @@ export function checkWait(group: LeaseGroup, command: StepCommand, now: Moment):
     throw leaseLost();
   }
   const { delivery, journal } = leased;
-  const earlier = name_hash === 0 ? undefined : group.workflows?.journals.find(journal, name_hash);
+  const earlier = name_hash === 0 ? undefined : workflowsOf(group)?.journals.find(journal, name_hash);
   if (earlier !== undefined && isAtGap(earlier)) throw new QueueError('workflow_limit', MISSED_SIGNAL);
   if (earlier !== undefined) checkKind(earlier, kind);
   if (earlier !== undefined && command.start_only) return repeated(group, journal, []);
@@ -81,11 +83,11 @@ export function checkWait(group: LeaseGroup, command: StepCommand, now: Moment):
   // A late copy must finish nothing more, because its worker would not learn of that.
   const finished = inFinishedOrder(earlier === undefined ? pending : [earlier, ...pending]);
   if (finished.length > 0) return repeated(group, journal, finished);
-  const undos = group.workflows?.undos;
+  const undos = workflowsOf(group)?.undos;
   if (undos?.mustUndo(journal)) {
     const is_backoff = name_hash === 0 && pending.every((each) => each.kind === StepKind.run);
     if (!is_backoff || !undos.isUndoing(journal)) return MUST_UNDO;
-  } else if (group.workflows?.aborts.isPending(group, id) && !command.catches_abort) {
+  } else if (workflowsOf(group)?.aborts.isPending(group, id) && !command.catches_abort) {
     const problem = 'the workflow has been aborted, and must run its clean-up';
     throw new QueueError('invalid_argument', `${problem}: use a worker that catches aborts`, false, 'on_abort');
   }
@@ -161,7 +163,7 @@ export function rescheduleWait(
   now: CommandContext,
   { name_hash = 0, generation = -1, spares_events = false, only_retries = false }: WaitSelection,
 ): boolean {
-  const journals = group.workflows?.journals;
+  const journals = workflowsOf(group)?.journals;
   const journal = journals?.get(group, delivery.id);
   const present = (journal && journals?.sections.generation.get(journal)?.generation) ?? 0;
   if (generation >= 0 && generation !== present) return false;
@@ -177,7 +179,7 @@ export function rescheduleWait(
   const time_ms = Math.max(due_ms, now.wall_ms);
   for (const entry of moved) journals?.entries.putEntry({ ...entry, time_ms });
   const deadline_ms = Math.min(...waits.map((each) => (moved.has(each) ? time_ms : each.time_ms)));
-  if (deadline_ms <= now.wall_ms) group.workflows?.wake(group, delivery.id);
+  if (deadline_ms <= now.wall_ms) workflowsOf(group)?.wake(group, delivery.id);
   else suspendUntil(group, delivery, deadline_ms, now);
   return true;
 }
@@ -188,8 +190,10 @@ export function rescheduleWait(
  */
 function defersAbort(group: LeaseGroup, { delivery, journal, wait, pending }: AdmittedWait): boolean {
   // `checkWait` has admitted only the backoffs of undos.
-  if (group.workflows?.undos.isUndoing(journal)) return true;
-  return wait === undefined && pending.every(({ kind }) => kind === StepKind.run) && !group.isAbortPending(delivery.id);
+  if (workflowsOf(group)?.undos.isUndoing(journal)) return true;
+  return (
+    wait === undefined && pending.every(({ kind }) => kind === StepKind.run) && !isAbortPending(group, delivery.id)
+  );
 }
 
 /** Below feature level 5, a wait is a backoff on the monotonic clock, which stops while the cluster is down. */
@@ -205,7 +209,7 @@ function isAtGap({ is_failure, kind, total }: Entry): boolean {
 /** The entries of the backoffs and invokes that a command names. Throws QueueError. */
 function pendingOf(group: LeaseGroup, journal: Journal | undefined, { pending }: StepCommand): Entry[] {
   if (pending.length === 0) return [];
-  const entries = (journal && group.workflows?.journals.entries.entriesOf(journal)) ?? [];
+  const entries = (journal && workflowsOf(group)?.journals.entries.entriesOf(journal)) ?? [];
   const by_name = new Map(entries.map((each) => [each.name_hash, each]));
   return pending.map(({ name_hash }, at) => {
     const entry = by_name.get(name_hash);
@@ -235,7 +239,7 @@ function progressOfWait(
   const deadline_ms = entry?.time_ms ?? (until_ms || (timeout_ms < 0 ? NEVER : wall_ms + timeout_ms));
   if (kind === StepKind.join) {
     const { counts, ended_ms } = childrenOfJoin(group, journal, command);
-    const { workflows } = group;
+    const workflows = workflowsOf(group);
     const may_recover =
       counts.failed > 0 &&
       mustSucceed(command, entry) &&
@@ -245,7 +249,7 @@ function progressOfWait(
     const end_ms = isJoined(counts) && !may_recover ? Math.min(ended_ms, wall_ms, deadline_ms) : deadline_ms;
     return { entry, deadline_ms, end_ms, counts, source_bytes: 0 };
   }
-  const signals = (kind !== StepKind.sleep && journal && group.workflows?.journals.entries.signalsOf(journal)) || [];
+  const signals = (kind !== StepKind.sleep && journal && workflowsOf(group)?.journals.entries.signalsOf(journal)) || [];
   // After a replay, the wait would otherwise take a signal that has come too late for it.
   if (signals.some((each) => isTimeout(each) && each.name_hash === command.name_hash))
     return { entry, deadline_ms, end_ms: Math.min(deadline_ms, wall_ms), counts: NO_CHILDREN, source_bytes: 0 };
@@ -266,10 +270,11 @@ function progressOfWait(
 
 /** The children for which a join waits, and when the last of them has ended, if that is known. Throws QueueError. */
 function childrenOfJoin(
-  { workflows }: LeaseGroup,
+  group: LeaseGroup,
   journal: Journal | undefined,
   { awaited_hashes: [spawn_hash] }: StepCommand,
 ): { counts: ChildCounts; ended_ms: number } {
+  const workflows = workflowsOf(group);
   const all = { counts: workflows?.spawned.parents.get(journal?.parent ?? 0) ?? NO_CHILDREN, ended_ms: NEVER };
   if (spawn_hash === undefined) return all;
   const entry = workflows?.journals.find(journal, spawn_hash);
@@ -288,7 +293,7 @@ function progressOfInvokes(
   pending: readonly Entry[],
   { wall_ms }: Moment,
 ): Progress[] {
-  const journals = group.workflows?.journals;
+  const journals = workflowsOf(group)?.journals;
   const invokes = pending.filter(({ kind }) => kind === StepKind.invoke);
   if (invokes.length === 0 || journal === undefined || journals === undefined) return [];
   const { sections } = journals;

@@ -7,6 +7,7 @@ import { isUnfinished } from '../../../queue/unfinished.js';
 import { isUnread, type Signal } from './journal_rows.js';
 import { type Journal, type Journals, Phase } from './journals.js';
 import { isSameSignal, SIGNAL_READS_KEPT } from './signal_reads.js';
+import { workflowsOf } from './slot.js';
 
 /**
  * A signal is `pending` while an unfinished workflow may still read it, and `kept` if a dead letter may read it after a
@@ -16,7 +17,8 @@ export type SignalState = 'read' | 'pending' | 'kept' | 'unread' | 'unknown';
 
 /** Marks the signal of a command in a group. If it is a duplicate of one that has been read, this notes that read. */
 export function watchSignal(group: LeaseGroup, command: SignalCommand): void {
-  const [{ workflows }, { id, name_hash, id_hash }] = [group, command];
+  const { id, name_hash, id_hash } = command;
+  const workflows = workflowsOf(group);
   const journal = workflows?.journals.get(group, id);
   if (workflows === null || journal === undefined) return;
   const found = (id_hash === 0 ? findByName : findById)(workflows.journals, journal, command);
@@ -31,7 +33,7 @@ export function watchSignal(group: LeaseGroup, command: SignalCommand): void {
 export function hasWatchedCopy({ groups }: Partition, { id, name_hash, id_hash }: SignalCommand): boolean {
   if (id_hash === 0) return false;
   return [...groups.values()].some((group) => {
-    const journals = group.workflows?.journals;
+    const journals = workflowsOf(group)?.journals;
     const journal = journals?.get(group, id);
     const signals = journal && journals?.entries.signalsOf(journal, name_hash);
     return signals?.some((each) => each.is_watched && each.id_hash === id_hash);
@@ -40,7 +42,7 @@ export function hasWatchedCopy({ groups }: Partition, { id, name_hash, id_hash }
 
 /** What has become of a watched signal. It is read as soon as one group has read it. */
 export function stateOfSignal(partition: Partition, ticket: SignalTicket): SignalState {
-  const workflows = partition.control?.workflows;
+  const workflows = workflowsOf(partition);
   if (!workflows) return 'unknown';
   const { journals, signal_reads } = workflows;
   if (signal_reads.has(ticket)) return 'read';

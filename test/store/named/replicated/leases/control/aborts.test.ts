@@ -1,6 +1,7 @@
 /** Aborts that meet redrives, replays, late acks and the aborts of other groups. */
 import test from 'ava';
 import { AfterFailure, StepKind } from '../../../../../../src/ts/protocol/queues/workflows.js';
+import { workflowsOf } from '../../../../../../src/ts/store/features/workflows/state/slot.js';
 import { like } from '../../../../../support/like.js';
 import { bodies, keyed, LEASE_MS, level8Replica } from '../fixture.js';
 import { DAY_MS, Jobs, TWO_GROUPS } from '../jobs.js';
@@ -123,7 +124,7 @@ test('a forced abort leaves no earlier abort for the running handler to catch', 
   const id = queue.add('a');
   beginWorkflow(queue, CATCHING);
   for (const is_forced of [false, true]) queue.apply('abort', { id, is_forced });
-  t.false(queue.group().workflows?.aborts.isPending(queue.group(), id));
+  t.false(workflowsOf(queue.group())?.aborts.isPending(queue.group(), id));
 });
 
 test('a new group gets a workflow that was acknowledged after a forced abort', (t) => {

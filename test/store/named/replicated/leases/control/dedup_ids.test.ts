@@ -2,6 +2,7 @@
 import test from 'ava';
 import { DedupMode } from '../../../../../../src/ts/common/queue_api/message_fields.js';
 import { eventCountsOf } from '../../../../../../src/ts/store/cluster/moves/state/event_counts.js';
+import { dedupIdsOf } from '../../../../../../src/ts/store/features/dedup/state/dedup_ids.js';
 import { partsOf } from '../../../../../../src/ts/store/features/dedup/state/digest_columns.js';
 import { EarlierIds } from '../../../../../../src/ts/store/features/dedup/state/earlier_ids.js';
 import { UniqueIds } from '../../../../../../src/ts/store/features/dedup/state/unique_ids.js';
@@ -90,15 +91,15 @@ test('a command follows 1,000 replacements of a message, and no more', (t) => {
   queue.replica.twin = null;
   const { ids } = queue.send(Array(1_002).fill({ body: 'v', ...replacing() }));
   const [first = 0, second = 0] = ids;
-  t.is(queue.partition.control?.runningReplacementOf(second), ids.at(-1));
-  t.is(queue.partition.control?.runningReplacementOf(first), 0);
+  t.is(dedupIdsOf(queue.partition)?.runningReplacementOf(second), ids.at(-1));
+  t.is(dedupIdsOf(queue.partition)?.runningReplacementOf(first), 0);
 });
 
 test('a replaced message is counted, and is not kept as an earlier message of its id', (t) => {
   const queue = new Jobs();
   for (const body of ['v1', 'v2', 'v3']) queue.add(body, replacing());
   t.is(eventCountsOf(queue.partition).find(({ name }) => name === 'replaced')?.count, 2);
-  t.is(queue.partition.control?.earlier.rows.count, 0);
+  t.is(dedupIdsOf(queue.partition)?.earlier.rows.count, 0);
 });
 
 test('an earlier message holds its id until its last group has finished it', (t) => {
@@ -109,7 +110,7 @@ test('an earlier message holds its id until its last group has finished it', (t)
   queue.ack(leased);
   t.is(queue.add('probe', PENDING), id);
   queue.drain(2);
-  t.false(queue.partition.control?.earlier.isOpen(id));
+  t.false(dedupIdsOf(queue.partition)?.earlier.isOpen(id));
 });
 
 test('an earlier message that is purged while it is delayed is not open', (t) => {
@@ -117,9 +118,9 @@ test('an earlier message that is purged while it is delayed is not open', (t) =>
   const id = queue.add('first', { dedup_id: 'd', delay_ms: DAY_MS });
   queue.tick(1);
   queue.add('second', { dedup_id: 'd' });
-  t.true(queue.partition.control?.earlier.isOpen(id));
+  t.true(dedupIdsOf(queue.partition)?.earlier.isOpen(id));
   queue.apply('purge', {});
-  t.false(queue.partition.control?.earlier.isOpen(id));
+  t.false(dedupIdsOf(queue.partition)?.earlier.isOpen(id));
 });
 
 test('at level 4, a second message of an id adds no state that release 0.4.0 cannot read', (t) => {
@@ -127,7 +128,7 @@ test('at level 4, a second message of an id adds no state that release 0.4.0 can
   queue.add('first', PENDING);
   queue.drain();
   queue.add('second', PENDING);
-  t.is(queue.partition.control?.level_5_parts.length, 0);
+  t.is(dedupIdsOf(queue.partition)?.earlier.state_bytes, 0);
 });
 
 for (const [name, fields] of Object.entries({ with: { retry: { max_attempts: 1 } }, without: {} })) {

@@ -1,5 +1,8 @@
 /** What the rows of a single job mean, what they count, and when they go. */
 import test from 'ava';
+import { returningOf } from '../../../../../../src/ts/store/features/returns/state/returning.js';
+import { workflowsOf } from '../../../../../../src/ts/store/features/workflows/state/slot.js';
+import { rowBytesOf } from '../../../../../../src/ts/store/host/memory/usage.js';
 import { StepBudget } from '../../../../../../src/ts/store/queue/step_budget.js';
 import { like } from '../../../../../support/like.js';
 import { level4Replica } from '../fixture.js';
@@ -12,7 +15,7 @@ for (const own of [{ max_attempts: 2 }, { backoff_min_ms: 0 }, { backoff_max_ms:
   test(`a message with ${JSON.stringify(own)} takes its other retry settings from its group`, (t) => {
     const queue = new Jobs();
     const id = queue.add('a', { retry: own });
-    t.deepEqual(queue.partition.control?.retriesOf(id, GROUP_RETRIES), { ...GROUP_RETRIES, ...own });
+    t.deepEqual(queue.partition.sparse?.retries.applyTo(id, GROUP_RETRIES), { ...GROUP_RETRIES, ...own });
   });
 }
 
@@ -29,24 +32,25 @@ test('the times of an attempt count as state until their message leaves the hist
   const queue = new Jobs({ keep_results: true });
   queue.add('a');
   queue.drain();
-  t.not(queue.partition.control?.state_bytes, 0);
+  t.not(rowBytesOf(queue.partition), 0);
   queue.tick(2 * DAY_MS);
-  t.is(queue.partition.control?.state_bytes, 0);
+  t.is(rowBytesOf(queue.partition), 0);
 });
 
 test('the step from which a returning message is redriven counts as state', (t) => {
   const queue = new Jobs();
-  const control = queue.partition.useControl();
-  control.returning_steps.put({ key: 1, name_hash: 5, renewal: 0 });
-  t.is(control.state_bytes, control.returning_steps.state_bytes);
-  t.not(control.state_bytes, 0);
+  const { state_bytes } = queue.partition;
+  const { steps } = returningOf(queue.partition);
+  steps.put({ key: 1, name_hash: 5, renewal: 0 });
+  t.is(queue.partition.state_bytes, state_bytes + steps.state_bytes);
+  t.not(steps.state_bytes, 0);
 });
 
 test('a replaced message that is cancelled leaves no state', (t) => {
   const queue = new Jobs();
   const ids = ['old', 'new'].map((body) => queue.add(body, { dedup_id: 'd', dedup_mode: 'replace' }));
   for (const id of ids.toReversed()) queue.apply('cancel', id);
-  t.is(queue.partition.control?.state_bytes, 0);
+  t.is(rowBytesOf(queue.partition), 0);
 });
 
 test('a workflow that is cancelled while its replay is starting leaves no state', (t) => {
@@ -55,16 +59,16 @@ test('a workflow that is cancelled while its replay is starting leaves no state'
   queue.ack(beginWorkflow(queue));
   withoutSteps(queue, () => [queue.replay(), queue.apply('cancel', id)]);
   queue.tick();
-  t.is(queue.partition.control?.state_bytes, 0);
+  t.is(rowBytesOf(queue.partition), 0);
 });
 
 test('at level 4, a finished workflow that is cancelled keeps no position in the history', (t) => {
   const queue = new Jobs({}, undefined, level4Replica());
   const id = queue.add('a');
   queue.ack(beginWorkflow(queue));
-  t.is(queue.partition.control?.workflows?.history.positions.count, 1);
+  t.is(workflowsOf(queue.partition)?.history.positions.count, 1);
   queue.apply('cancel', id);
-  t.is(queue.partition.control?.workflows?.history.positions.count, 0);
+  t.is(workflowsOf(queue.partition)?.history.positions.count, 0);
 });
 
 test('the journal of a dead letter that has outlasted the history goes when the dead letter is dropped', (t) => {
@@ -72,9 +76,9 @@ test('the journal of a dead letter that has outlasted the history goes when the 
   const id = queue.add('a');
   queue.nack(beginWorkflow(queue), { dead: true });
   queue.tick(2 * DAY_MS);
-  t.not(queue.group().workflows?.journals.get(queue.group(), id), undefined);
+  t.not(workflowsOf(queue.group())?.journals.get(queue.group(), id), undefined);
   queue.apply('dead_letters', { ids: [id] });
-  t.is(queue.group().workflows?.journals.get(queue.group(), id), undefined);
+  t.is(workflowsOf(queue.group())?.journals.get(queue.group(), id), undefined);
 });
 
 test('a tick frees the abort of a delayed message that a purge has removed', (t) => {
@@ -83,17 +87,17 @@ test('a tick frees the abort of a delayed message that a purge has removed', (t)
   queue.update({}, [{ group_id: 1 }]);
   queue.apply('purge', {});
   queue.tick();
-  t.is(queue.partition.control?.state_bytes, 0);
+  t.is(rowBytesOf(queue.partition), 0);
 });
 
 test('a sweep examines one message for each step', (t) => {
   const queue = new Jobs({ history_ms: 0 });
   const { ids } = queue.send(Array(3).fill({ body: 'a', delay_ms: DAY_MS, retry: { max_attempts: 1 } }));
   queue.apply('purge', {});
-  const control = queue.partition.useControl();
-  control.sweep(new StepBudget(2));
+  const sparse = queue.partition.useSparse();
+  sparse.sweep(new StepBudget(2));
   t.deepEqual(
-    ids.filter((id) => control.ownRetriesOf(id) !== undefined),
+    ids.filter((id) => sparse.retries.get(id) !== undefined),
     ids.slice(2),
   );
 });

@@ -61,7 +61,7 @@ test("a deleted group's purge is forgotten, and the remaining group gets the mes
   queue.add('a', DELAYED);
   purge(queue, 2);
   queue.update({}, [{ group_id: 1 }]);
-  t.is(queue.partition.control?.purged_delays.state_bytes, 0);
+  t.is(queue.partition.sparse?.purged_delays.state_bytes, 0);
   queue.tick(100);
   t.deepEqual(queue.drain(), ['a']);
 });
@@ -85,14 +85,14 @@ test('a message that every group has purged is removed although it is reschedule
 test('a purged message that is cancelled before its removal leaves no mark', (t) => {
   const { queue, id } = withUnneededMessage();
   queue.apply('cancel', id);
-  t.is(queue.partition.control?.purged_delays.state_bytes, 0);
-  t.is(queue.partition.control?.purged_delays.of(1), undefined);
+  t.is(queue.partition.sparse?.purged_delays.state_bytes, 0);
+  t.is(queue.partition.sparse?.purged_delays.of(1), undefined);
 });
 
 test('a purge that deletes all delayed messages at once leaves no mark of an earlier purge', (t) => {
   const { queue } = withUnneededMessage();
   withoutSteps(queue, () => [queue.update({ history_ms: 0 }), purge(queue)]);
-  t.is(queue.partition.control?.purged_delays.state_bytes, 0);
+  t.is(queue.partition.sparse?.purged_delays.state_bytes, 0);
 });
 
 test('without a history, a delayed message is deleted once every group has purged it', (t) => {
@@ -108,7 +108,7 @@ test('a snapshot has the marks, however little room its buffer has left', (t) =>
   purge(queue);
   const { partition } = queue;
   for (let spare_bytes = 0; spare_bytes < 16; spare_bytes += 1) {
-    const copy = restored(partition.useControl().purged_delays, new PurgedDelays(partition), spare_bytes);
+    const copy = restored(partition.useSparse().purged_delays, new PurgedDelays(partition), spare_bytes);
     t.true(copy.of(1)?.has(id));
   }
 });

@@ -96,9 +96,9 @@ test('unfinished replays with filters keep the order and the counts, and leave n
     queue.tick(DAY_MS);
     for (const group_id of GROUP_IDS) queue.drain(group_id);
     queue.tick(2 * DAY_MS);
-    const { messages, shared, control } = queue.partition;
+    const { messages, shared, sparse } = queue.partition;
     const marks = GROUP_IDS.map((group_id) => queue.laneGroup(group_id).outcomes.finished_before.count);
-    const left = [messages.count, shared?.index_bytes, control?.purged_delays.due_times.count ?? 0, ...marks];
+    const left = [messages.count, shared?.index_bytes, sparse?.purged_delays.due_times.count ?? 0, ...marks];
     t.deepEqual(left, [0, 0, 0, 0, 0], `seed ${seed}`);
   }
 });

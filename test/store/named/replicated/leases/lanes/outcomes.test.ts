@@ -1,6 +1,7 @@
 /** What a group records about the messages that leave it, and when it forgets that. */
 import test from 'ava';
 import { ResultNote, SettleAction } from '../../../../../../src/ts/protocol/queues/methods.js';
+import { dedupIdsOf } from '../../../../../../src/ts/store/features/dedup/state/dedup_ids.js';
 import { like } from '../../../../../support/like.js';
 import { LEASE_MS, START_MS } from '../fixture.js';
 import { Jobs, replacing, TWO_GROUPS } from '../jobs.js';
@@ -19,7 +20,7 @@ test('a new group gets no control state while no message has been aborted', (t) 
   const queue = new SteppedQueue();
   queue.add('a', { retry: { max_attempts: 2 } });
   queue.update({}, TWO_GROUPS);
-  t.is(queue.group(2).control, null);
+  t.is(queue.group(2).sparse, null);
 });
 
 test('a replay drops the result of a message', (t) => {
@@ -174,9 +175,9 @@ test('an earlier message of a dedup_id is not searched again after its ack', (t)
   const id = queue.add('first', replacing());
   const leased = queue.receive();
   queue.add('second', replacing());
-  t.true(queue.partition.control?.earlier.isOpen(id));
+  t.true(dedupIdsOf(queue.partition)?.earlier.isOpen(id));
   queue.ack(leased);
-  t.false(queue.partition.control?.earlier.isOpen(id));
+  t.false(dedupIdsOf(queue.partition)?.earlier.isOpen(id));
 });
 
 test('a cancelled message leaves nothing in the outcomes, the ends and the lanes', (t) => {

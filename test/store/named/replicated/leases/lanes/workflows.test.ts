@@ -2,8 +2,11 @@
 import test from 'ava';
 import { DEFAULT_PRIORITY } from '../../../../../../src/ts/protocol/queues/limits.js';
 import { StepKind } from '../../../../../../src/ts/protocol/queues/workflows.js';
+import { isAbortPending } from '../../../../../../src/ts/store/features/workflows/state/abort_requests.js';
+import { nextChild } from '../../../../../../src/ts/store/features/workflows/state/child_search.js';
 import { Phase } from '../../../../../../src/ts/store/features/workflows/state/journals.js';
-import { hasUnconvertedWaits } from '../../../../../../src/ts/store/host/partitions/tick.js';
+import { workflowsOf } from '../../../../../../src/ts/store/features/workflows/state/slot.js';
+import { hasUnconvertedWaits, isSweeping } from '../../../../../../src/ts/store/host/partitions/tick.js';
 import { laneOf } from '../../../../../../src/ts/store/queue/lanes/lane.js';
 import { StepBudget } from '../../../../../../src/ts/store/queue/step_budget.js';
 import { type Leased, START_MS } from '../fixture.js';
@@ -37,7 +40,7 @@ class Workflows extends SteppedQueue {
   }
 
   journal(id: number) {
-    return this.group().workflows?.journals.get(this.group(), id);
+    return workflowsOf(this.group())?.journals.get(this.group(), id);
   }
 }
 
@@ -67,17 +70,17 @@ test('a search for a child continues where its steps ended, and starts again aft
   const queue = new Workflows({}, TWO_GROUPS);
   const ids = [1, 2, 3].map(() => queue.addChild({ child_group_id: 2 }));
   const search = { from: 1, steps: new StepBudget(0.25) };
-  queue.laneGroup().selection.nextChild(search);
+  nextChild(queue.partition, queue.laneGroup(), search);
   t.is(search.from, ids[1] ?? 0);
   search.steps.left = 1;
-  queue.laneGroup().selection.nextChild(search);
+  nextChild(queue.partition, queue.laneGroup(), search);
   t.is(search.from, 1);
 });
 
 test('a message for a group that has been deleted is stored, but not as a child', (t) => {
   const queue = new Workflows();
   queue.addChild({ child_group_id: 2 });
-  t.is(queue.group().workflows, null);
+  t.is(workflowsOf(queue.group()), null);
   t.deepEqual(queue.drain(), ['child']);
 });
 
@@ -105,7 +108,7 @@ test('journals are released only up to the time of the command', (t) => {
   const queue = new Workflows();
   queue.addWaiting();
   queue.apply('release_journals', START_MS + 1_000);
-  t.is(queue.group().workflows?.released_ms, START_MS);
+  t.is(workflowsOf(queue.group())?.released_ms, START_MS);
 });
 
 test("no abort is pending for a message because of another message's abort", (t) => {
@@ -113,8 +116,8 @@ test("no abort is pending for a message because of another message's abort", (t)
   const [aborted, other] = [queue.add('a'), queue.add('b')];
   queue.receive();
   queue.abort(aborted);
-  t.true(queue.group().isAbortPending(aborted));
-  t.false(queue.group().isAbortPending(other));
+  t.true(isAbortPending(queue.group(), aborted));
+  t.false(isAbortPending(queue.group(), other));
 });
 
 for (const [level, count] of [
@@ -132,11 +135,11 @@ test('a tick starts to convert the waits of level 4 only from level 5 on', (t) =
   const queue = new Workflows({}, ONE_GROUP, 4);
   queue.addWaiting();
   queue.withSteps(0, () => queue.tick());
-  t.false(queue.partition.control?.is_behind);
+  t.false(isSweeping(queue.partition));
   t.true(hasUnconvertedWaits(queue.partition));
   queue.replica.level = 5;
   queue.withSteps(0, () => queue.tick());
-  t.true(queue.partition.control?.is_behind);
+  t.true(isSweeping(queue.partition));
   t.false(hasUnconvertedWaits(queue.partition), 'a second start would undo the progress of the first');
 });
 
@@ -144,5 +147,5 @@ test('a tick has nothing to convert in a wait of level 5', (t) => {
   const queue = new Workflows();
   queue.addWaiting();
   queue.withSteps(0, () => queue.tick());
-  t.false(queue.partition.control?.is_behind);
+  t.false(isSweeping(queue.partition));
 });

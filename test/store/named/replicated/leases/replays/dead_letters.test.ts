@@ -2,6 +2,7 @@
 
 import test from 'ava';
 import { strictOrderFromJson } from '../../../../../../src/ts/protocol/queues/strict_order.js';
+import { identitiesOf } from '../../../../../../src/ts/store/features/identities/state/identities.js';
 import { like } from '../../../../../support/like.js';
 import { withCostlySteps } from '../../../costly_steps.js';
 import { bodies, keyed, level8Replica } from '../fixture.js';
@@ -54,7 +55,7 @@ test('a dead letter stays if the filter keeps the replay from its message', (t) 
   queue.update({}, [{ group_id: 1, kinds: ['a'] }]);
   t.is(queue.apply('replay', { since_ms: 0, renewal: 7 }), 1);
   t.deepEqual(bodies(queue.deadLetters()), ['b']);
-  t.deepEqual([queue.group().renewals?.of(1), queue.group().renewals?.of(2)], [7, 0]);
+  t.deepEqual([identitiesOf(queue.group())?.renewals.of(1), identitiesOf(queue.group())?.renewals.of(2)], [7, 0]);
 });
 
 for (const strict_order of [false, true]) {

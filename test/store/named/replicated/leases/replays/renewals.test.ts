@@ -1,6 +1,6 @@
 /** The state behind `new_keys`: which messages a renewal reaches, how long it stays, and what it costs. */
 import test from 'ava';
-import { renewalOf } from '../../../../../../src/ts/store/features/identities/state/new_keys.js';
+import { identitiesOf, renewalOf } from '../../../../../../src/ts/store/features/identities/state/identities.js';
 import {
   RENEWAL_SET_MEMBERS_MIN,
   RENEWAL_SETS_MAX,
@@ -29,7 +29,7 @@ class Renewing extends Jobs {
   }
 
   get renewal_bytes(): number {
-    return this.group().renewals?.state_bytes ?? 0;
+    return identitiesOf(this.group())?.renewals.state_bytes ?? 0;
   }
 }
 

@@ -95,6 +95,6 @@ export class Candidates {
 
 /** Rules out most unfinished messages, for much less than their status would cost. */
 function mayHaveFinished(partition: Partition, group: LaneGroup | undefined, { id, position }: MessageRef): boolean {
-  if (group === undefined) return position < partition.history_end || partition.control !== null;
+  if (group === undefined) return position < partition.history_end || partition.sparse !== null;
   return !group.unsettled.has(id);
 }
