@@ -2,6 +2,7 @@
 
 import type { Init, PartitionTotals, TargetRequest, TotalsResponse } from '../../../protocol/messages.js';
 import { CATALOG_GROUP } from '../../cluster/catalog/state/feature.js';
+import { waitingSendsOf } from '../../features/forwarding/state/waiting_sends.js';
 import type { PubView } from '../../host/config/queue_view.js';
 import { type QueueContext, targetOf } from '../../host/context.js';
 import type { Times } from '../../queue/command.js';
@@ -110,6 +111,7 @@ function leaseTotals(
     return { name, paused, deliverable, stats };
   });
   const has_moved = Boolean(context.state(context.paxosGroupOf(partition)).placements.find(targetOf(partition))?.epoch);
+  const waiting_sends = waitingSendsOf(partition);
   return {
     queue,
     queue_uid,
@@ -120,7 +122,7 @@ function leaseTotals(
     sent: pub_id === 0 ? partition.sent : 0,
     groups,
     groupless: pub_id === 0 && partition.groups.size === 0 ? grouplessStats(partition, wall_ms) : undefined,
-    oldest_waiting_send_ms: partition.waiting_sends.count === 0 ? 0 : partition.waiting_sends.oldest_ms,
+    oldest_waiting_send_ms: waiting_sends.count === 0 ? 0 : waiting_sends.oldest_ms,
   };
 }
 

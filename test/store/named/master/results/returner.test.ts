@@ -101,5 +101,5 @@ test('a partition refuses returning messages with an invalid field, and stores n
 test('a returning message that had no dedup_id adds none to the state', async (t) => {
   const { store, returning, sendBack } = await startOrigin(t);
   await sendBack({ messages: [returning(0, '')] });
-  like(t, store.partition('jobs'), { control: null, messages: { count: 1 } });
+  like(t, store.partition('jobs'), { sparse: null, messages: { count: 1 } });
 });
