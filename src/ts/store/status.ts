@@ -1,8 +1,9 @@
 /** The store's fields of the `/status` page, which `store_tool_main` also reads. */
 
 import type { StoreView } from './host/config/store_view.js';
-import type { QueueState, StoreStateMachine } from './host/state/state_machine.js';
+import type { StoreStateMachine } from './host/state/state_machine.js';
 import type { CursorSync } from './numbered/get/cursor_sync.js';
+import type { QueueState } from './numbered/queue/queue_state.js';
 import type { StrandedItems } from './numbered/retention/stranded_items.js';
 import { CURSOR_NONE } from './shared/cursor.js';
 

@@ -59,15 +59,6 @@ const ONE_TURN_SEND_BYTES_MAX = 1024 * 1024;
 /** The most bytes of other messages that a view in a direct reply may keep in memory. */
 const RETAINED_BYTES_MAX = 256 * 1024;
 
-/** The handler of each method. It gets the checked target of the request, and throws QueueError or RefusalError. */
-export type Handlers = {
-  readonly [Method in QueueMethod]: (
-    target: QueueTarget,
-    request: RequestOf<Method>,
-    caller: RpcCaller,
-  ) => Init<ResponseOf<Method>> | Promise<Init<ResponseOf<Method>>>;
-};
-
 /** The part of a store's RPC server that admits and counts the calls of its own gateway. */
 export type DirectServer = Pick<RpcServer, 'beginDirect' | 'endDirect' | 'failDirect'>;
 

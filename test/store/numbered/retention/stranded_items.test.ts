@@ -10,7 +10,8 @@ import { storeTool } from '../../../../src/ts/cli/store_tool.js';
 import { commandsIn } from '../../../../src/ts/paxos/driver/recovery.js';
 import type { StoreView } from '../../../../src/ts/store/host/config/store_view.js';
 import { encodeAdd, encodeCursors } from '../../../../src/ts/store/host/state/command.js';
-import { type QueueState, StoreStateMachine } from '../../../../src/ts/store/host/state/state_machine.js';
+import { StoreStateMachine } from '../../../../src/ts/store/host/state/state_machine.js';
+import type { QueueState } from '../../../../src/ts/store/numbered/queue/queue_state.js';
 import { NO_HISTORY, retain } from '../../../../src/ts/store/numbered/retention/retention.js';
 import {
   StrandedItems,

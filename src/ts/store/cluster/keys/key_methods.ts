@@ -2,7 +2,7 @@ import type { Init, WatchKeysRequest, WatchKeysResponse } from '../../../protoco
 import { checkArgument, checkInteger, QueueError } from '../../../protocol/queues/errors.js';
 import { KEY_WATCH_MS_MAX, keyIdOf } from '../../../protocol/queues/keys.js';
 import type { QueueContext } from '../../host/context.js';
-import type { Handlers } from '../../host/service.js';
+import type { Handlers } from '../../host/handlers.js';
 import type { CatalogMaster } from '../catalog/master/catalog_master.js';
 import { createFirstKey, createKey, revokeKey } from '../catalog/master/key_changes.js';
 import { CATALOG_GROUP } from '../catalog/state/feature.js';

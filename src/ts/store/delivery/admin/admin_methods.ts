@@ -44,8 +44,8 @@ import {
 } from '../../host/changes/change_admission.js';
 import { countOf } from '../../host/changes/records.js';
 import type { QueueContext } from '../../host/context.js';
+import type { Handlers } from '../../host/handlers.js';
 import type { RecordReader } from '../../host/record_reader.js';
-import type { Handlers } from '../../host/service.js';
 import { remainingWork } from './remaining_work.js';
 import { cursorStats, holdStats, partitionStats } from './stats.js';
 import { listTenants, purgeMatching } from './tenants.js';

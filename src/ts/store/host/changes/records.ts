@@ -116,7 +116,7 @@ export function countOf({ count, reason, detail, field }: ChangeRecord): number 
 }
 
 /** Registers the snapshot section "changes". The commands of the catalog and of partitions write the records. */
-export const CHANGES_FEATURE: Feature<ChangeRecords> = {
+export const CHANGES_FEATURE: Feature<{ changes: ChangeRecords }> = {
   level: levelOf('change_records'),
   commands: [],
   sections: { changes: ({ features }) => features.changes.encode() },

@@ -14,7 +14,7 @@ import { FEATURE_LEVEL_MAX } from '../../../common/queue_api/feature_levels.js';
 import { encodeInParts, type Init, type PartitionCommand } from '../../../protocol/messages.js';
 import type { Times } from '../../queue/command.js';
 import { levelOf } from '../../queue/stored_levels.js';
-import type { CommandFormat } from '../state/feature.js';
+import type { CommandFormat } from '../state/command_format.js';
 
 export const PARTITION_KIND = 9;
 const HEADER_BYTES = 22;

@@ -8,16 +8,17 @@ import { assert } from '../../../errors.js';
 import { decode } from '../../../protocol/messages.js';
 import { QueueError } from '../../../protocol/queues/errors.js';
 import { applyMoveStep } from '../../cluster/moves/state/apply.js';
+import type { CounterFloor } from '../../features/restores/state/counter_floor.js';
 import { startAtFloor } from '../../features/restores/state/counter_floor.js';
+import type { LastRestore } from '../../features/restores/state/last_restore.js';
 import { applyTimeReset } from '../../features/time/state/reset.js';
 import type { CommandContext } from '../../queue/command.js';
 import { STEP_MESSAGES_MAX } from '../../queue/limits.js';
 import { StepBudget } from '../../queue/step_budget.js';
 import { hasFeature, levelOf } from '../../queue/stored_levels.js';
 import { itemChecksum } from '../../shared/item_checksum.js';
-import type { Feature } from '../state/feature.js';
-import type { GroupState } from '../state/group_state.js';
-import type { StoreStateMachine } from '../state/state_machine.js';
+import type { ChangeRecords } from '../changes/records.js';
+import type { Feature, GroupWith, Machine } from '../state/feature.js';
 import type { StampedCommand } from './command_format.js';
 import { HALF_SPEED, PARTITION_FORMAT, slowestWallMs } from './command_format.js';
 import type { CommandResults } from './commands.js';
@@ -33,20 +34,17 @@ export interface PartitionResults extends CommandResults {
   readonly move: null;
 }
 
-/** Is told about changes of the partitions, on every replica. Its methods must not throw or propose. */
-export interface PartitionListener {
-  /** Called after each command. `stamped_by` is the id of the process that proposed it. */
-  applied(paxos_group: number, stamped_by: number, queue_uid: number, queue_id: number): void;
-  /** Called after a checkpoint has replaced the partitions of a Paxos group. */
-  restored(paxos_group: number): void;
-  /** Called after the restore hold of a Paxos group has ended. */
-  resumed(paxos_group: number): void;
+interface UsedStates {
+  readonly changes: ChangeRecords;
+  readonly counter_floor: CounterFloor;
+  readonly last_restore: LastRestore;
 }
 
+type PaxosGroup = GroupWith<{ partitions: GroupPartitions } & UsedStates>;
 type Result = PartitionResults[keyof PartitionResults];
 
 /** Registers the partition command and its snapshot sections. */
-export const PARTITIONS_FEATURE: Feature<GroupPartitions, StampedCommand> = {
+export const PARTITIONS_FEATURE: Feature<{ partitions: GroupPartitions }, StampedCommand, UsedStates> = {
   level: levelOf('named_queues'),
   commands: [{ apply: applyStamped, ...PARTITION_FORMAT }],
   sections: {
@@ -66,7 +64,7 @@ export const PARTITIONS_FEATURE: Feature<GroupPartitions, StampedCommand> = {
 /** Advances a Paxos group's clocks to the times of a command, and returns the command's context. */
 export function beginCommand(
   stamped: StampedCommand,
-  paxos_group: GroupState,
+  paxos_group: PaxosGroup,
   instance: number,
   offset: number,
 ): CommandContext {
@@ -103,8 +101,8 @@ export function beginCommand(
 
 function applyStamped(
   stamped: StampedCommand,
-  paxos_group: GroupState,
-  machine: StoreStateMachine,
+  paxos_group: PaxosGroup,
+  machine: Machine,
   instance: number,
   offset: number,
 ): Result | QueueError {

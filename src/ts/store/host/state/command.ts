@@ -27,7 +27,9 @@ import type { DeliveryMark } from '../../numbered/reconciliation/consumer_ledger
 import { decodeMark, encodeMark, MARK_BYTES } from '../../numbered/reconciliation/mark_bytes.js';
 import { REPLAY_KIND } from '../../numbered/replay/command.js';
 import { PARTITION_KIND } from '../partitions/command_format.js';
-import type { CommandFormat, CommandHandler } from './feature.js';
+import type { CommandFormat } from './command_format.js';
+import type { CommandHandler } from './feature.js';
+import type { FeatureStates } from './features.js';
 import { FEATURES, type FeatureCommand } from './features.js';
 import { MEMBER_LIST_KIND } from './member_list.js';
 
@@ -105,9 +107,9 @@ export interface CursorsCommand {
 export type StoreCommand = AddCommand | CursorsCommand | FeatureCommand;
 
 /** The handlers of all commands except ADD and CURSORS, by kind. */
-export const FEATURE_HANDLERS: ReadonlyMap<number, CommandHandler<FeatureCommand>> = new Map(
+export const FEATURE_HANDLERS: ReadonlyMap<number, CommandHandler<FeatureCommand, FeatureStates>> = new Map(
   Object.values(FEATURES)
-    .flatMap(({ commands }): readonly CommandHandler<FeatureCommand>[] => commands)
+    .flatMap(({ commands }): readonly CommandHandler<FeatureCommand, FeatureStates>[] => commands)
     .map((handler) => [handler.kind, handler]),
 );
 

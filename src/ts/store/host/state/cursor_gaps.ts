@@ -14,7 +14,7 @@ export interface CursorGap {
 }
 
 /** Registers the snapshot section. The state lists the gaps of one Paxos group in ascending order. */
-export const CURSOR_GAPS_FEATURE: Feature<CursorGap[]> = {
+export const CURSOR_GAPS_FEATURE: Feature<{ cursor_gaps: CursorGap[] }> = {
   level: levelOf('named_queues'),
   commands: [],
   sections: {

@@ -1,13 +1,14 @@
 import { SkippedItems } from '../../numbered/dedup/duplicates.js';
 import { QueueCursors } from '../../numbered/queue/cursors.js';
 import { QueueIndex } from '../../numbered/queue/queue_index.js';
+import type { QueueState } from '../../numbered/queue/queue_state.js';
 import { QueueLedger } from '../../numbered/reconciliation/queue_ledger.js';
 import { Timeline } from '../../shared/timeline.js';
+import type { GroupWith } from './feature.js';
 import { decodeFeatures, type FeatureStates } from './features.js';
-import type { QueueState } from './state_machine.js';
 
 /** Everything that a store keeps for one Paxos group. Restoring a checkpoint replaces the whole object. */
-export class GroupState {
+export class GroupState implements GroupWith<FeatureStates> {
   readonly id: number;
   readonly features: FeatureStates;
   /** Duplicate items, which are in the log but were not appended to a queue. */

@@ -30,7 +30,7 @@ export interface MemberListCommand {
 }
 
 /** Registers the command, whose result is whether it took effect, and the snapshot section. */
-export const MEMBER_LIST_FEATURE: Feature<MemberListState, MemberListCommand> = {
+export const MEMBER_LIST_FEATURE: Feature<{ member_list: MemberListState }, MemberListCommand> = {
   level: levelOf('named_queues'),
   commands: [
     {

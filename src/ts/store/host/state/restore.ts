@@ -2,6 +2,7 @@ import { viewOf } from '../../../common/encoding/data_view.js';
 import { PhxError } from '../../../errors.js';
 import type { Command } from '../../../paxos/replicated_log.js';
 import { scanAddRequest } from '../../../protocol/add_request.js';
+import type { QueueState } from '../../numbered/queue/queue_state.js';
 import { RunningDigest } from '../../shared/digest.js';
 import { itemChecksum } from '../../shared/item_checksum.js';
 import { wallMsOf } from '../partitions/command_format.js';
@@ -9,7 +10,6 @@ import { CommandKind, decodeCommand } from './command.js';
 import { skipGaps } from './cursor_gaps.js';
 import { GroupState } from './group_state.js';
 import { decodeRetention, decodeSnapshot, type GroupRetention } from './snapshot.js';
-import type { QueueState } from './state_machine.js';
 
 /** An item inside the value of a Paxos instance. */
 interface LoggedItem {

@@ -16,6 +16,7 @@
 import { SkippedItems } from '../../numbered/dedup/duplicates.js';
 import { CONSUMER_GROUP_MAX, type QueueCursors } from '../../numbered/queue/cursors.js';
 import type { IndexEntry } from '../../numbered/queue/queue_index.js';
+import type { QueueState } from '../../numbered/queue/queue_state.js';
 import { decodeDigests, encodeDigests } from '../../numbered/reconciliation/section.js';
 import { CURSOR_NONE } from '../../shared/cursor.js';
 import type { Digest } from '../../shared/digest.js';
@@ -29,7 +30,6 @@ import {
 } from '../../shared/sections.js';
 import { decodeFeatures, FEATURES, type FeatureStates } from './features.js';
 import type { GroupState } from './group_state.js';
-import type { QueueState } from './state_machine.js';
 
 const FEATURE_SECTIONS = Object.values(FEATURES).flatMap(({ sections }) => Object.entries(sections));
 const SNAPSHOT_SECTIONS = ['queues', ...FEATURE_SECTIONS.map(([name]) => name)];

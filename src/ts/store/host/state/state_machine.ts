@@ -10,34 +10,19 @@ import { assert } from '../../../errors.js';
 import type { Command, StateMachine } from '../../../paxos/replicated_log.js';
 import { applyAdd } from '../../numbered/add/apply_add.js';
 import { applyCursors } from '../../numbered/get/apply_cursors.js';
-import type { QueueCursors } from '../../numbered/queue/cursors.js';
-import type { QueueIndex } from '../../numbered/queue/queue_index.js';
+import type { QueueState } from '../../numbered/queue/queue_state.js';
 import { AuditResults } from '../../numbered/reconciliation/audits.js';
-import type { QueueLedger } from '../../numbered/reconciliation/queue_ledger.js';
 import { groupOfQueue } from '../../shared/paxos_group.js';
-import type { PartitionListener } from '../partitions/feature.js';
+import type { PartitionListener } from '../partitions/listener.js';
 import { CommandKind, decodeCommand, FEATURE_HANDLERS } from './command.js';
+import type { Machine } from './feature.js';
 import { FEATURES, type FeatureStates } from './features.js';
 import { GroupState } from './group_state.js';
 import { GroupRestore } from './restore.js';
 import { encodeRetention, encodeSnapshot, firstItem } from './snapshot.js';
 
-/** The state of one queue. */
-export interface QueueState {
-  readonly queue_id: number;
-  /** The Paxos group that replicates the queue. */
-  readonly group: number;
-  readonly index: QueueIndex;
-  readonly cursors: QueueCursors;
-  /** Digests of the appended and the delivered items, for reconciliation. */
-  readonly ledger: QueueLedger;
-  /** Totals over the life of the queue, including trimmed items. */
-  added_items: number;
-  added_bytes: number;
-}
-
 /** Applies the chosen commands of all Paxos groups of a store, and writes and restores their checkpoints. */
-export class StoreStateMachine implements StateMachine {
+export class StoreStateMachine implements StateMachine, Machine {
   /** Called after an ADD has been applied to a queue or its restore hold has ended, to wake long polls. Must not throw. */
   onAppended: (queue_id: number) => void = () => undefined;
   /** Called when a Paxos group gains delayed items, from a command or from a checkpoint. Must not throw. */
@@ -148,7 +133,7 @@ export class StoreStateMachine implements StateMachine {
   }
 
   /** Like `ensureQueue`, for a queue that a command names: asserts that the queue is in the command's Paxos group. */
-  queueIn({ id }: GroupState, queue_id: number): QueueState {
+  queueIn({ id }: { readonly id: number }, queue_id: number): QueueState {
     assert(groupOfQueue(queue_id, this.#groups.length) === id, `queue ${queue_id} does not belong to group ${id}`);
     return this.ensureQueue(queue_id);
   }

@@ -5,10 +5,11 @@ import { assert } from '../../../errors.js';
 import { type ItemRanges, scanAddRequest } from '../../../protocol/add_request.js';
 import { type AddSequences, scanAddSequences } from '../../../protocol/add_sequences.js';
 import type { AddCommand } from '../../host/state/command.js';
+import type { Machine } from '../../host/state/feature.js';
 import type { GroupState } from '../../host/state/group_state.js';
-import type { QueueState, StoreStateMachine } from '../../host/state/state_machine.js';
 import { CURSOR_NONE } from '../../shared/cursor.js';
 import { itemChecksum } from '../../shared/item_checksum.js';
+import type { QueueState } from '../queue/queue_state.js';
 
 /** The result that the proposer of an ADD receives. */
 export interface AddResult {
@@ -28,7 +29,7 @@ export interface AddResult {
 
 /** Appends the items of an ADD to their queue. `body_offset` is the offset of the Add request in the value of the instance. */
 export function applyAdd(
-  machine: StoreStateMachine,
+  machine: Machine,
   group: GroupState,
   instance: number,
   body_offset: number,

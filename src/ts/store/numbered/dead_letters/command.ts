@@ -6,7 +6,7 @@
  *   DROP   kind 6 | version 1 | count u32 | count x (number of the dead letter in its Paxos group u64)
  */
 import { assert } from '../../../errors.js';
-import type { CommandFormat } from '../../host/state/feature.js';
+import type { CommandFormat } from '../../host/state/command_format.js';
 
 export const BURY_KIND = 5;
 export const DROP_KIND = 6;

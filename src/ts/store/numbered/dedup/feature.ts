@@ -7,7 +7,7 @@ import type { Feature } from '../../host/state/feature.js';
 import { GroupSequences } from '../../shared/producer_sequences.js';
 
 /** Registers the snapshot section "sequences". Deduplication has no command: ADD and DELAY update its state. */
-export const DEDUP_FEATURE: Feature<GroupSequences> = {
+export const DEDUP_FEATURE: Feature<{ sequences: GroupSequences }> = {
   level: 0,
   commands: [],
   sections: { sequences: ({ features }) => features.sequences.encode() },

@@ -11,7 +11,7 @@
  * their queue.
  */
 import { assert } from '../../../errors.js';
-import type { CommandFormat } from '../../host/state/feature.js';
+import type { CommandFormat } from '../../host/state/command_format.js';
 
 export const DELAY_KIND = 7;
 const VERSION = 1;

@@ -3,9 +3,8 @@
  * master (releaser.ts) proposes an ADD that moves them into the queue, and only then do they get cursors.
  */
 import { assert } from '../../../errors.js';
-import type { Feature } from '../../host/state/feature.js';
-import type { GroupState } from '../../host/state/group_state.js';
-import type { StoreStateMachine } from '../../host/state/state_machine.js';
+import type { Feature, GroupWith, Machine } from '../../host/state/feature.js';
+import type { GroupSequences } from '../../shared/producer_sequences.js';
 import { DELAY_FORMAT, type DelayCommand, type ItemToDelay } from './command.js';
 import { GroupDelayed } from './state.js';
 
@@ -23,8 +22,12 @@ export interface DelayResult {
   readonly is_forgotten?: true;
 }
 
+interface UsedStates {
+  readonly sequences: GroupSequences;
+}
+
 /** Registers DELAY and the snapshot section "delayed". */
-export const DELAY_FEATURE: Feature<GroupDelayed, DelayCommand> = {
+export const DELAY_FEATURE: Feature<{ delayed: GroupDelayed }, DelayCommand, UsedStates> = {
   level: 0,
   commands: [{ apply: applyDelay, ...DELAY_FORMAT }],
   sections: { delayed: ({ features }) => features.delayed.encode() },
@@ -34,7 +37,11 @@ export const DELAY_FEATURE: Feature<GroupDelayed, DelayCommand> = {
   },
 };
 
-function applyDelay(command: DelayCommand, group: GroupState, machine: StoreStateMachine): DelayResult {
+function applyDelay(
+  command: DelayCommand,
+  group: GroupWith<{ delayed: GroupDelayed } & UsedStates>,
+  machine: Machine,
+): DelayResult {
   // `settled_below` is a promise that the producer will not send a lower sequence number to this queue again.
   const { queue_id, producer, settled_below, items, time_ms } = command;
   const { delayed, sequences } = group.features;

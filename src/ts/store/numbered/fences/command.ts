@@ -6,7 +6,7 @@
  * Token 0 removes the fence.
  */
 import { assert } from '../../../errors.js';
-import type { CommandFormat } from '../../host/state/feature.js';
+import type { CommandFormat } from '../../host/state/command_format.js';
 
 export const FENCE_KIND = 8;
 const VERSION = 1;

@@ -7,7 +7,7 @@ import { FENCE_FORMAT, type FenceCommand } from './command.js';
 import { GroupFences } from './state.js';
 
 /** Registers FENCE and the snapshot section "fences". */
-export const FENCES_FEATURE: Feature<GroupFences, FenceCommand> = {
+export const FENCES_FEATURE: Feature<{ fences: GroupFences }, FenceCommand> = {
   level: 0,
   commands: [
     {

@@ -1,12 +1,12 @@
 /** Applies the CURSORS command. Every replica runs this code, so it may not depend on a clock or on configuration. */
 import { assert } from '../../../errors.js';
 import type { CursorsCommand } from '../../host/state/command.js';
+import type { Machine } from '../../host/state/feature.js';
 import type { GroupState } from '../../host/state/group_state.js';
-import type { StoreStateMachine } from '../../host/state/state_machine.js';
 import { CURSOR_NONE } from '../../shared/cursor.js';
 
 /** Raises the replicated cursors of the consumer groups that a CURSORS command names. */
-export function applyCursors(machine: StoreStateMachine, group: GroupState, command: CursorsCommand): null {
+export function applyCursors(machine: Machine, group: GroupState, command: CursorsCommand): null {
   const { audits, progress, replays } = group.features;
   for (const { queue_id, consumer_group, prev, mark } of command.updates) {
     assert(prev <= group.last_cursor, 'an acknowledged cursor is not beyond the newest item');

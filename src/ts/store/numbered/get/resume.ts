@@ -2,8 +2,9 @@
  * Lets a consumer continue at a new master. Only acknowledgements are replicated, and with a delay, so the new master
  * takes the position from the consumer group's first Get instead of delivering the items in between again.
  */
-import type { QueueState } from '../../host/state/state_machine.js';
+
 import type { CursorPair } from '../queue/cursors.js';
+import type { QueueState } from '../queue/queue_state.js';
 import type { GroupReplays } from '../replay/state.js';
 import type { ReadResult } from './read_queue.js';
 import { firstReadable } from './retained_range.js';

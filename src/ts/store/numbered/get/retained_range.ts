@@ -1,5 +1,5 @@
-import type { QueueState } from '../../host/state/state_machine.js';
 import { CURSOR_NONE } from '../../shared/cursor.js';
+import type { QueueState } from '../queue/queue_state.js';
 
 /**
  * Returns the cursor after which reading can resume: `cursor` itself, or the newest deleted item if retention has

@@ -7,10 +7,11 @@ import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import type { GetRequest } from '../../../protocol/messages.js';
 import { RetCode } from '../../../protocol/ret_code.js';
 import type { StoreView } from '../../host/config/store_view.js';
-import type { QueueState, StoreStateMachine } from '../../host/state/state_machine.js';
+import type { StoreStateMachine } from '../../host/state/state_machine.js';
 import { checkDestination, type Refusal, refusal } from '../../shared/admission.js';
 import { CURSOR_NONE, startFromWire } from '../../shared/cursor.js';
 import { CONSUMER_GROUP_MAX } from '../queue/cursors.js';
+import type { QueueState } from '../queue/queue_state.js';
 import { emptyReadResult, type ReadResult, readQueue } from './read_queue.js';
 import { firstReadable } from './retained_range.js';
 

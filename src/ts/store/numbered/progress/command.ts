@@ -7,7 +7,7 @@
 import { assert } from '../../../errors.js';
 import { PROGRESS_ITEMS_MAX } from '../../../protocol/limits.js';
 import type { ItemOutcome } from '../../../protocol/messages.js';
-import type { CommandFormat } from '../../host/state/feature.js';
+import type { CommandFormat } from '../../host/state/command_format.js';
 
 export const PROGRESS_KIND = 11;
 const VERSION = 1;

@@ -8,7 +8,7 @@ import { PROGRESS_FORMAT, type ProgressCommand } from './command.js';
 import { GroupProgress } from './state.js';
 
 /** Registers PROGRESS and the snapshot section "progress". */
-export const PROGRESS_FEATURE: Feature<GroupProgress, ProgressCommand> = {
+export const PROGRESS_FEATURE: Feature<{ progress: GroupProgress }, ProgressCommand> = {
   level: levelOf('replicated_progress'),
   commands: [{ apply: (command, { features }) => features.progress.set(command), ...PROGRESS_FORMAT }],
   sections: { progress: ({ features }) => features.progress.encode() },

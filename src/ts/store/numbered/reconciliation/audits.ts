@@ -4,8 +4,8 @@
  * next AUDIT carries the digests that its proposer recorded, and every replica compares them with its own.
  */
 
-import type { QueueState } from '../../host/state/state_machine.js';
 import { type Digest, sameDigest } from '../../shared/digest.js';
+import type { QueueState } from '../queue/queue_state.js';
 import type { AuditCommand, AuditEntry } from './command.js';
 import type { LedgerSnapshot, ReconciliationSnapshot } from './section.js';
 

@@ -8,7 +8,7 @@
  * `about` is the instance of the AUDIT at which the proposer recorded these digests, or 0 if there was none.
  */
 import { assert } from '../../../errors.js';
-import type { CommandFormat } from '../../host/state/feature.js';
+import type { CommandFormat } from '../../host/state/command_format.js';
 import type { Digest } from '../../shared/digest.js';
 
 export const AUDIT_KIND = 3;

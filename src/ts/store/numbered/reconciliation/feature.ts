@@ -10,7 +10,7 @@ import { AUDIT_FORMAT, type AuditCommand } from './command.js';
 import { decodeReconciliation, encodeReconciliation } from './section.js';
 
 /** Registers AUDIT and the snapshot section "reconciliation". */
-export const AUDIT_FEATURE: Feature<GroupAudits, AuditCommand> = {
+export const AUDIT_FEATURE: Feature<{ audits: GroupAudits }, AuditCommand> = {
   level: 0,
   commands: [
     {

@@ -5,9 +5,10 @@
  */
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import type { ReconciliationSummary } from '../../../protocol/operator.js';
-import type { QueueState, StoreStateMachine } from '../../host/state/state_machine.js';
+import type { StoreStateMachine } from '../../host/state/state_machine.js';
 import { formatDigest } from '../../shared/digest.js';
 import { describeFinding, type Finding } from '../../shared/findings.js';
+import type { QueueState } from '../queue/queue_state.js';
 import type { DeliveryCounts } from './consumer_ledger.js';
 import type { Reconciler } from './reconciler.js';
 

@@ -12,9 +12,9 @@
  * written before the Paxos group's first AUDIT command, which starts the digests.
  */
 
-import type { QueueState } from '../../host/state/state_machine.js';
 import type { Digest } from '../../shared/digest.js';
 import { SectionReader, SectionWriter } from '../../shared/sections.js';
+import type { QueueState } from '../queue/queue_state.js';
 import type { DeliveryMark } from './consumer_ledger.js';
 import { decodeMark, encodeMark, MARK_BYTES } from './mark_bytes.js';
 

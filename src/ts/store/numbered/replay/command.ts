@@ -8,7 +8,7 @@
  * requested by RPC. retention/absent_groups.ts also uses REPLAY, to record polls and to expire items.
  */
 import { assert } from '../../../errors.js';
-import type { CommandFormat } from '../../host/state/feature.js';
+import type { CommandFormat } from '../../host/state/command_format.js';
 import type { Digest } from '../../shared/digest.js';
 
 export const REPLAY_KIND = 4;

@@ -3,14 +3,19 @@
  * operator requests a replay through the `Replay` RPC or with a `replay_infos` entry in the configuration.
  */
 import { assert } from '../../../errors.js';
-import type { Feature } from '../../host/state/feature.js';
-import type { GroupState } from '../../host/state/group_state.js';
-import type { StoreStateMachine } from '../../host/state/state_machine.js';
+import type { Feature, GroupWith, Machine } from '../../host/state/feature.js';
+import type { GroupProgress } from '../progress/state.js';
+import type { GroupAudits } from '../reconciliation/audits.js';
 import { REPLAY_FORMAT, type ReplayCommand } from './command.js';
 import { GroupReplays } from './state.js';
 
+interface UsedStates {
+  readonly audits: GroupAudits;
+  readonly progress: GroupProgress;
+}
+
 /** Registers REPLAY and the snapshot sections "replays" and "replay_gaps". */
-export const REPLAY_FEATURE: Feature<GroupReplays, ReplayCommand> = {
+export const REPLAY_FEATURE: Feature<{ replays: GroupReplays }, ReplayCommand, UsedStates> = {
   level: 0,
   commands: [{ apply: applyReplay, ...REPLAY_FORMAT }],
   sections: {
@@ -20,7 +25,11 @@ export const REPLAY_FEATURE: Feature<GroupReplays, ReplayCommand> = {
   decode: (sections) => GroupReplays.decode(sections.get('replays'), sections.get('replay_gaps')),
 };
 
-function applyReplay({ identity, entries }: ReplayCommand, group: GroupState, machine: StoreStateMachine): void {
+function applyReplay(
+  { identity, entries }: ReplayCommand,
+  group: GroupWith<{ replays: GroupReplays } & UsedStates>,
+  machine: Machine,
+): void {
   const { replays, audits, progress } = group.features;
   for (const { queue_id, consumer_group, target, through, epoch, point } of entries) {
     assert(target <= group.last_cursor, 'a replay target is not beyond the newest item');

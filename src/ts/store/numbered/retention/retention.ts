@@ -7,8 +7,9 @@
  * Only replicated acknowledgements count, so a new master still has every item that it may have to redeliver.
  */
 
-import type { QueueState, StoreStateMachine } from '../../host/state/state_machine.js';
+import type { StoreStateMachine } from '../../host/state/state_machine.js';
 import { CURSOR_NONE } from '../../shared/cursor.js';
+import type { QueueState } from '../queue/queue_state.js';
 import type { StrandedItems } from './stranded_items.js';
 
 /** How much history is kept. */

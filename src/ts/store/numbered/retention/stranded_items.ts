@@ -22,11 +22,12 @@ import { PhxError } from '../../../errors.js';
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import type { ItemScan } from '../../../protocol/add_request.js';
 import type { StoreView } from '../../host/config/store_view.js';
-import type { QueueState, StoreStateMachine } from '../../host/state/state_machine.js';
+import type { StoreStateMachine } from '../../host/state/state_machine.js';
 import { CURSOR_NONE } from '../../shared/cursor.js';
 import { readQueue } from '../get/read_queue.js';
 import { firstReadable } from '../get/retained_range.js';
 import { CONSUMER_GROUP_MAX } from '../queue/cursors.js';
+import type { QueueState } from '../queue/queue_state.js';
 
 /** How long the backlog of a consumer group that left a pub is kept: long enough to undo a mistake, but not forever. */
 export const UNSUBSCRIBED_RETENTION_MS = 24 * 3_600_000;

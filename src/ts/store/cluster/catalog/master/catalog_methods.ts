@@ -18,7 +18,7 @@ import { checkConcurrency, checkStrictOrder, fromPatch } from '../../../../proto
 import { RetCode } from '../../../../protocol/ret_code.js';
 import { refusal } from '../../../../replica/leadership/mastership.js';
 import { type QueueContext, RefusalError } from '../../../host/context.js';
-import type { Handlers } from '../../../host/service.js';
+import type { Handlers } from '../../../host/handlers.js';
 import { CATALOG_GROUP } from '../state/feature.js';
 import { incarnationOf } from '../state/incarnation.js';
 import { type CatalogMaster, type Change, queueNotFound, requireQueue, VersionError } from './catalog_master.js';

@@ -7,8 +7,8 @@
  */
 
 import { type CatalogCommand, decode, encode, type Init } from '../../../../protocol/messages.js';
+import type { ChangeRecords } from '../../../host/changes/records.js';
 import type { Feature } from '../../../host/state/feature.js';
-import type { GroupState } from '../../../host/state/group_state.js';
 import { levelOf } from '../../../queue/stored_levels.js';
 import { Catalog } from './state.js';
 
@@ -24,7 +24,7 @@ export interface EncodedCatalogCommand {
 }
 
 /** Registers the catalog command, whose result is whether it took effect, and the catalog's snapshot sections. */
-export const CATALOG_FEATURE: Feature<Catalog, EncodedCatalogCommand> = {
+export const CATALOG_FEATURE: Feature<{ catalog: Catalog }, EncodedCatalogCommand, { changes: ChangeRecords }> = {
   level: levelOf('named_queues'),
   commands: [
     {
@@ -43,7 +43,10 @@ export const CATALOG_FEATURE: Feature<Catalog, EncodedCatalogCommand> = {
   decode: (sections) => Catalog.decode(sections.get('catalog'), sections.get('keys'), sections.get('moves')),
 };
 
-function applyCommand(command: CatalogCommand, { catalog, changes }: GroupState['features']): boolean {
+function applyCommand(
+  command: CatalogCommand,
+  { catalog, changes }: { catalog: Catalog; changes: ChangeRecords },
+): boolean {
   const commands = [command, ...command.following];
   if (command.based_on !== catalog.version) return false;
   if (commands.some(({ change }) => change !== undefined && changes.find(change.key) !== undefined)) return false;

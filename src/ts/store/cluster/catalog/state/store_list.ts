@@ -31,38 +31,41 @@ export interface StoreListChange {
 export type StoreListCommand = StoreListChange & { readonly kind: typeof STORE_LIST_KIND };
 
 /** Registers the command, whose result is whether it took effect, and the snapshot section. */
-export const STORE_LIST_FEATURE: Feature<{ list: StoreList }, StoreListCommand> = {
-  level: levelOf('several_stores'),
-  commands: [
-    {
-      kind: STORE_LIST_KIND,
-      versions: [VERSION],
-      validate: (bytes) => (parse(bytes.subarray(HEADER_BYTES)) === null ? 'the STORE_LIST command has no list' : null),
-      decode: (bytes) => ({
+export const STORE_LIST_FEATURE: Feature<{ store_list: { list: StoreList } }, StoreListCommand, { catalog: Catalog }> =
+  {
+    level: levelOf('several_stores'),
+    commands: [
+      {
         kind: STORE_LIST_KIND,
-        based_on: Number(bytes.readBigUInt64LE(2)),
-        restored_store: bytes.readUInt32LE(10),
-        list: JSON.parse(bytes.subarray(HEADER_BYTES).toString()),
-      }),
-      apply: ({ based_on, list, restored_store }, { features: { catalog, store_list } }) => {
-        if (based_on !== catalog.version) return false;
-        catalog.version += 1;
-        store_list.list = list;
-        installAgain(catalog, restored_store);
-        return true;
+        versions: [VERSION],
+        validate: (bytes) =>
+          parse(bytes.subarray(HEADER_BYTES)) === null ? 'the STORE_LIST command has no list' : null,
+        decode: (bytes) => ({
+          kind: STORE_LIST_KIND,
+          based_on: Number(bytes.readBigUInt64LE(2)),
+          restored_store: bytes.readUInt32LE(10),
+          list: JSON.parse(bytes.subarray(HEADER_BYTES).toString()),
+        }),
+        apply: ({ based_on, list, restored_store }, { features: { catalog, store_list } }) => {
+          if (based_on !== catalog.version) return false;
+          catalog.version += 1;
+          store_list.list = list;
+          installAgain(catalog, restored_store);
+          return true;
+        },
       },
+    ],
+    sections: {
+      store_list: ({ features: { store_list } }) =>
+        store_list.list.version === 0 ? [] : [encodeJson(store_list.list)],
     },
-  ],
-  sections: {
-    store_list: ({ features: { store_list } }) => (store_list.list.version === 0 ? [] : [encodeJson(store_list.list)]),
-  },
-  decode: (sections) => {
-    const section = sections.get('store_list');
-    const list = section === undefined ? INITIAL_STORE_LIST : parse(section);
-    if (list === null) throw new PhxError('LOG_CORRUPT', 'the store list in a snapshot is malformed');
-    return { list };
-  },
-};
+    decode: (sections) => {
+      const section = sections.get('store_list');
+      const list = section === undefined ? INITIAL_STORE_LIST : parse(section);
+      if (list === null) throw new PhxError('LOG_CORRUPT', 'the store list in a snapshot is malformed');
+      return { list };
+    },
+  };
 
 /** Encodes the command. */
 export function encodeStoreListCommand({ based_on, list, restored_store }: StoreListChange): Uint8Array[] {

@@ -35,8 +35,8 @@ import {
 import type { QueueConnection } from '../../../../store_client/queues/connection/connection.js';
 import { admit } from '../../../host/changes/change_admission.js';
 import type { QueueContext } from '../../../host/context.js';
+import type { Handlers } from '../../../host/handlers.js';
 import type { RecordReader } from '../../../host/record_reader.js';
-import type { Handlers } from '../../../host/service.js';
 import type { Partition } from '../../../queue/partition.js';
 import { type CatalogMaster, requireQueue } from '../../catalog/master/catalog_master.js';
 import type { Directory } from '../../catalog/master/directory.js';

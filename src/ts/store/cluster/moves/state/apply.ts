@@ -10,19 +10,19 @@ import { checkArgument } from '../../../../protocol/queues/errors.js';
 import { waitingSendsOf } from '../../../features/forwarding/state/waiting_sends.js';
 import { raisedCounter, renumberOutgoing, skipCounters } from '../../../features/restores/state/counter_floor.js';
 import type { GroupPartitions } from '../../../host/partitions/state.js';
-import type { FeatureStates } from '../../../host/state/features.js';
 import type { CommandContext } from '../../../queue/command.js';
 import type { Partition } from '../../../queue/partition.js';
 import { hasFeature } from '../../../queue/stored_levels.js';
 import { Arrival, outOfStep } from './arrival.js';
 import { eventCountsOf } from './event_counts.js';
+import type { MoveStates } from './moved_state.js';
 import { adoptMovedState, resumeClock } from './moved_state.js';
 import type { CopyId, Placements } from './placements.js';
 
 /** What a step applies to. */
 interface Subject {
   readonly id: CopyId;
-  readonly features: FeatureStates;
+  readonly features: MoveStates;
   readonly state: GroupPartitions;
   readonly placements: Placements;
   readonly partition: Partition | undefined;
@@ -121,7 +121,7 @@ const STEP_BY_NAME: ReadonlyMap<string, ApplyMoveCommand> = new Map(Object.entri
 export type MoveStep = Init<MoveCommand> & { readonly step: keyof typeof STEPS };
 
 /** Applies a step. Throws QueueError if the state refuses it. */
-export function applyMoveStep(features: FeatureStates, id: CopyId, command: MoveCommand, now: CommandContext): void {
+export function applyMoveStep(features: MoveStates, id: CopyId, command: MoveCommand, now: CommandContext): void {
   const [step, state] = [STEP_BY_NAME.get(command.step), features.partitions];
   assert(step !== undefined, 'the step of a move is known');
   const partition = state.find(id.queue_uid, id.queue_id);

@@ -4,9 +4,10 @@
  *   clock_ms u64 | wall_ms u64 | counter floor u64 | bytes u32, producer sequences | bytes u32, change records | partition
  */
 
+import type { CounterFloor } from '../../../features/restores/state/counter_floor.js';
 import { ChangeRecords } from '../../../host/changes/records.js';
 import { decodePartition, encodePartition } from '../../../host/partitions/format.js';
-import type { FeatureStates } from '../../../host/state/features.js';
+import type { GroupPartitions } from '../../../host/partitions/state.js';
 import type { Times } from '../../../queue/command.js';
 import type { Partition } from '../../../queue/partition.js';
 import { GroupSequences } from '../../../shared/producer_sequences.js';
@@ -18,6 +19,13 @@ export interface MovedState extends Times {
   readonly sequences: GroupSequences;
   readonly changes: ChangeRecords;
   readonly partition: Partition;
+}
+
+/** The states of a Paxos group that a move changes. */
+export interface MoveStates {
+  readonly partitions: GroupPartitions;
+  readonly changes: ChangeRecords;
+  readonly counter_floor: CounterFloor;
 }
 
 /** Encodes the state. It shares the partition's large tables. */
@@ -37,7 +45,7 @@ export function decodeMovedState(reader: SectionReader, queue_id: number): Moved
 }
 
 /** Adds a moved partition to a Paxos group. */
-export function adoptMovedState({ partitions, changes, counter_floor }: FeatureStates, moved: MovedState): void {
+export function adoptMovedState({ partitions, changes, counter_floor }: MoveStates, moved: MovedState): void {
   const { partition } = moved;
   // The tables that are ordered by time rely on a wall clock that never goes back.
   partitions.wall_ms = Math.max(partitions.wall_ms, moved.wall_ms);

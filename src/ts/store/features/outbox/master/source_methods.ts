@@ -2,8 +2,8 @@
 
 import { admitInPartition, notesOf } from '../../../host/changes/change_admission.js';
 import type { QueueContext } from '../../../host/context.js';
+import type { Handlers } from '../../../host/handlers.js';
 import type { RecordReader } from '../../../host/record_reader.js';
-import type { Handlers } from '../../../host/service.js';
 import { durableSourcesOf } from '../state/feature.js';
 import { sendControls } from './send_controls.js';
 

@@ -22,7 +22,7 @@ import { findGroup } from '../../../cluster/catalog/master/changes.js';
 import type { Directory } from '../../../cluster/catalog/master/directory.js';
 import type { Catalog } from '../../../cluster/catalog/state/state.js';
 import type { QueueContext } from '../../../host/context.js';
-import type { Handlers } from '../../../host/service.js';
+import type { Handlers } from '../../../host/handlers.js';
 import { PushAssignments } from './assignments.js';
 import { changeDigestOf, setPush } from './settings_change.js';
 

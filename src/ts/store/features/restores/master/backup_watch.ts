@@ -3,7 +3,7 @@ import { Gauge, type Registry } from 'prom-client';
 import type { RetireBackupRequest } from '../../../../protocol/messages.js';
 import { admit } from '../../../host/changes/change_admission.js';
 import type { QueueContext } from '../../../host/context.js';
-import type { Handlers } from '../../../host/service.js';
+import type { Handlers } from '../../../host/handlers.js';
 import { BackgroundTasks } from '../../../host/upkeep/background.js';
 import { encodeLastMark, LAST_MARK_GROUP, type LastMark } from '../state/last_mark.js';
 import { type MarkTime, ReportedMark } from './reported_mark.js';

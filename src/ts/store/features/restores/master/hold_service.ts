@@ -6,7 +6,7 @@
 import { RESUME_ADVICE } from '../../../../common/queue_api/restore_hold.js';
 import type { EndRestoreHoldRequest, QueueTarget, RestoreState } from '../../../../protocol/messages.js';
 import type { QueueContext } from '../../../host/context.js';
-import type { Handlers } from '../../../host/service.js';
+import type { Handlers } from '../../../host/handlers.js';
 import { encodeEndRestoreHold } from '../state/last_restore.js';
 import { listRestoredWorkflows } from './restored_workflows.js';
 

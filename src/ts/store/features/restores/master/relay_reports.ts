@@ -7,7 +7,7 @@ import { checkArgument, QueueError } from '../../../../protocol/queues/errors.js
 import { CATALOG_GROUP } from '../../../cluster/catalog/state/feature.js';
 import { admit } from '../../../host/changes/change_admission.js';
 import type { QueueContext } from '../../../host/context.js';
-import type { Handlers } from '../../../host/service.js';
+import type { Handlers } from '../../../host/handlers.js';
 import { BackgroundTasks } from '../../../host/upkeep/background.js';
 import { encodeRelayCommand, type RelayTable } from '../state/relay_table.js';
 

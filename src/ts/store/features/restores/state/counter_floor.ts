@@ -30,7 +30,7 @@ export interface CounterFloor {
 }
 
 /** Registers the snapshot section, which only a restore writes. */
-export const COUNTER_FLOOR_FEATURE: Feature<CounterFloor> = {
+export const COUNTER_FLOOR_FEATURE: Feature<{ counter_floor: CounterFloor }> = {
   level: levelOf('counter_floor'),
   commands: [],
   sections: {

@@ -32,7 +32,7 @@ export interface LastMarkCommand {
 }
 
 /** Registers the command and the snapshot section. */
-export const LAST_MARK_FEATURE: Feature<LastMark, LastMarkCommand> = {
+export const LAST_MARK_FEATURE: Feature<{ last_mark: LastMark }, LastMarkCommand> = {
   level: levelOf('last_mark'),
   commands: [
     {

@@ -29,7 +29,7 @@ export interface EndRestoreHoldCommand {
 }
 
 /** Registers the command, whose result is whether it has ended a hold, and the snapshot section. */
-export const LAST_RESTORE_FEATURE: Feature<LastRestore, EndRestoreHoldCommand> = {
+export const LAST_RESTORE_FEATURE: Feature<{ last_restore: LastRestore }, EndRestoreHoldCommand> = {
   level: levelOf('restore_hold'),
   commands: [
     {

@@ -10,6 +10,7 @@ import { RELAYS_MAX } from '../../../../common/queue_api/restore_hold.js';
 import { decode, encode, type Init, type RelayCommand, type RelayEntry } from '../../../../protocol/messages.js';
 import type { Feature } from '../../../host/state/feature.js';
 import { levelOf } from '../../../queue/stored_levels.js';
+import type { LastRestore } from './last_restore.js';
 
 export const RELAY_KIND = 92;
 const VERSION = 1;
@@ -22,7 +23,7 @@ export type RelayTable = Map<string, RelayEntry>;
 export type RelayTableCommand = RelayCommand & { readonly kind: typeof RELAY_KIND };
 
 /** Registers the command and the snapshot section. */
-export const RELAY_TABLE_FEATURE: Feature<RelayTable, RelayTableCommand> = {
+export const RELAY_TABLE_FEATURE: Feature<{ relays: RelayTable }, RelayTableCommand, { last_restore: LastRestore }> = {
   level: levelOf('relay_reports'),
   commands: [
     {

@@ -23,7 +23,7 @@ import {
 } from '../../../host/changes/change_admission.js';
 import { countOf } from '../../../host/changes/records.js';
 import type { QueueContext } from '../../../host/context.js';
-import type { Handlers } from '../../../host/service.js';
+import type { Handlers } from '../../../host/handlers.js';
 import type { Partition } from '../../../queue/partition.js';
 import type { ShareBalancer } from '../../shares/master/balancer.js';
 import { checkScheduleCommand, isSameDefinition, requireSchedule } from '../state/apply.js';

@@ -12,7 +12,7 @@ import { checkBatch } from '../../../../protocol/queues/limits.js';
 import { admitInPartition, notesOf, withNotes } from '../../../host/changes/change_admission.js';
 import { countOf } from '../../../host/changes/records.js';
 import type { QueueContext } from '../../../host/context.js';
-import type { Handlers } from '../../../host/service.js';
+import type { Handlers } from '../../../host/handlers.js';
 import { Delivery } from '../../../queue/tables/delivery.js';
 import { deadlinesOf } from '../../reschedule/state/pending_waits.js';
 import type { WorkflowService } from '../../workflows/master/service.js';

@@ -2,7 +2,7 @@
 import { formatMessageId } from '../../../../protocol/queues/ids.js';
 import type { QueueConnection } from '../../../../store_client/queues/connection/connection.js';
 import type { QueueContext } from '../../../host/context.js';
-import type { Handlers } from '../../../host/service.js';
+import type { Handlers } from '../../../host/handlers.js';
 import type { Partition } from '../../../queue/partition.js';
 import type { BacklogTools } from '../../forwarding/master/backlog.js';
 import { workflowsOf } from '../state/slot.js';
