@@ -138,7 +138,7 @@ test('when the numbers of journals start again, they skip those that are in use 
   journals.sweep(new StepBudget(0.25));
   const bytes = encoded(journals);
   bytes.writeBigUInt64LE(2n ** 32n);
-  t.is(restored(new Journals(), bytes).create(9).number, 3);
+  t.is(restored(new Journals(new Spawned()), bytes).create(9).number, 3);
 });
 
 test('one release lets go of at most 1,000 ends', (t) => {

@@ -85,7 +85,7 @@ function startAsNewWork(group: LaneGroup, id: number, steps: StepBudget): void {
   workflows?.undos.forget(group, id);
   rewindJournal(group, id, steps, true);
   const journal = workflows?.journals.get(group, id);
-  if (workflows !== null && journal !== undefined) forgetVersion(workflows, journal);
+  if (workflows !== null && journal !== undefined) forgetVersion(workflows.journals, journal);
 }
 
 /** Lets the workflow of a replayed message start over. */

@@ -2,7 +2,7 @@
 
 import { isWait } from '../../../../protocol/queues/workflows.js';
 import type { CommandTable } from '../../../host/partitions/command_call.js';
-import { applyContinue } from './restarts.js';
+import { applyContinue } from './continue_as_new.js';
 import { applySignal } from './signals.js';
 import { workflowsOf } from './slot.js';
 import { countChildren } from './spawns.js';

@@ -4,7 +4,7 @@ import type { LeaseGroup } from '../../../queue/lease_group.js';
 import type { StepBudget } from '../../../queue/step_budget.js';
 import type { MessageRef, RecordLocation } from '../../../queue/tables/message_ref.js';
 import { MessageTable } from '../../../queue/tables/message_table.js';
-import { locationOf, type Row, RowTable } from '../../../queue/tables/row_table.js';
+import { locationOf, NO_RECORD, type Row, RowTable } from '../../../queue/tables/row_table.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import {
   type Entry,
@@ -14,7 +14,7 @@ import {
   type RepeatRow,
   sectionsOf,
 } from './journal_rows.js';
-import { workflowsOf } from './slot.js';
+import type { Spawned } from './spawned.js';
 
 /** The numbers of journals start again here, so that every position is a safe integer. */
 const NUMBER_MAX = 2 ** 32;
@@ -70,7 +70,12 @@ export class Journals {
   ended_bytes = 0;
   /** The numbers of the dropped journals that still have rows. */
   readonly #dropped = new PositionSet();
+  readonly #spawned: Spawned;
   #last_number = 0;
+
+  constructor(spawned: Spawned) {
+    this.#spawned = spawned;
+  }
 
   /** The size with which the journals count against `STATE_BYTES_MAX`. */
   get state_bytes(): number {
@@ -190,7 +195,7 @@ export class Journals {
   waitOf(group: LeaseGroup, id: number): Entry | undefined {
     const journal = group.unsettled.get(id)?.is_suspended ? this.get(group, id) : undefined;
     // A message that waits for its replaced children is at no entry.
-    if (journal === undefined || workflowsOf(group)?.spawned.statsOf(journal.parent).replaced) return undefined;
+    if (journal === undefined || this.#spawned.statsOf(journal.parent).replaced) return undefined;
     return this.entries.entryAt(journal, journal.wait);
   }
 
@@ -207,6 +212,12 @@ export class Journals {
     const journal = this.get(group, id);
     const row = journal && this.sections.failed_step.get(journal);
     return (row && locationOf(row)) ?? undefined;
+  }
+
+  /** The row stays without its record, because a journal needs a row to reserve its number. */
+  forgetFailedStep(journal: Journal): void {
+    const { failed_step } = this.sections;
+    failed_step.put({ key: failed_step.keyOf(journal), ...NO_RECORD });
   }
 
   /** Adds their sources to some entries of a journal. */

@@ -1,95 +1,27 @@
-/** Removes entries from a journal: all of them when a workflow continues as new, and some of them in a redrive. */
+/** What a redrive does to a journal: it restarts the attempts of the steps, and may remove entries. */
 
-import type { ContinueCommand } from '../../../../protocol/messages.js';
-import { LimitError } from '../../../../protocol/queues/send_limits.js';
 import { StepKind } from '../../../../protocol/queues/workflows.js';
 import type { CommandContext } from '../../../queue/command.js';
 import type { LeaseGroup } from '../../../queue/lease_group.js';
-import type { Partition } from '../../../queue/partition.js';
-import { interrupt } from '../../../queue/settle.js';
 import { hasFeature } from '../../../queue/stored_levels.js';
-import { CONTINUED } from '../../../queue/tables/lease_numbers.js';
 import type { RecordLocation } from '../../../queue/tables/message_ref.js';
 import { NO_RECORD } from '../../../queue/tables/row_table.js';
-import { followsRefusedAck } from '../../forwarding/state/ack_with_sends.js';
-import { waitingSendsOf } from '../../forwarding/state/waiting_sends.js';
 import { AbortState } from './aborts.js';
 import { hasChildren, removalFrom } from './dependents.js';
 import { failedInvokesOf, failedJoinOf, recountRedrivenChildren } from './join_repairs.js';
-import { type ChildRow, type Entry, inFinishedOrder, isUnread, type Signal } from './journal_rows.js';
-import {
-  type Admitted,
-  type Answered,
-  findLeased,
-  JournalWriter,
-  leaseLost,
-  MUST_UNDO,
-  type StepResult,
-} from './journal_writer.js';
+import { type ChildRow, type Entry, inFinishedOrder, type Signal } from './journal_rows.js';
 import type { Journal } from './journals.js';
-import { noteEndOfRun } from './replays.js';
+import { replaceChildren } from './replace_children.js';
 import { workflowsOf } from './slot.js';
 import { NO_CHILDREN } from './spawned.js';
-import { replaceChildren } from './spawns.js';
 import type { Workflows } from './state.js';
 import { planRedrive } from './undo_redrives.js';
-import { keepVersion, lastingVersionOf, setVersion } from './versions.js';
+import { keepVersion, lastingVersionOf } from './versions.js';
 
 /** The cost in steps that each entry adds to a restart. */
 const ENTRY_COST = 0.25;
 /** The cost in steps that each part of any spawn adds to the search for replaced children. */
 const PART_COST = 0.002;
-
-/**
- * Checks that a workflow can continue as new, and answers a repetition. Throws QueueError. This changes nothing, so the
- * master also calls it before it proposes.
- */
-export function checkContinue(partition: Partition, group: LeaseGroup, command: ContinueCommand): Admitted | Answered {
-  const leased = findLeased(group, command);
-  if (leased === undefined) {
-    if (group.leases.endingOf(command.lease) === CONTINUED) return { result: null };
-    throw leaseLost();
-  }
-  if (workflowsOf(group)?.undos.mustUndo(leased.journal)) return MUST_UNDO;
-  const { sends } = command;
-  if (sends.length > 0 && (!waitingSendsOf(partition).hasRoom(sends) || followsRefusedAck(leased.delivery))) {
-    const problem = `queue "${partition.queue.name}" has no room for more waiting sends`;
-    throw new LimitError('queue_full', 'waiting_sends', `${problem}, so the workflow keeps its journal and its lease`);
-  }
-  return leased;
-}
-
-/** Replaces a journal by one value, stores the sends of the run, and makes the message ready. Throws QueueError. */
-export function applyContinue(
-  partition: Partition,
-  group: LeaseGroup,
-  command: ContinueCommand,
-  now: CommandContext,
-): StepResult {
-  const leased = checkContinue(partition, group, command);
-  if ('result' in leased) return leased.result;
-  const { delivery } = leased;
-  for (const message of command.sends) waitingSendsOf(partition).add(message, now);
-  const writer = new JournalWriter(partition, group, leased, command);
-  const { workflows, journal } = writer;
-  const { entries, sections } = workflows.journals;
-  if (partition.settings.stable_keys) noteEndOfRun(workflows.journals, journal);
-  entries.rewrite(journal, entries.signalsOf(journal).filter(isUnread));
-  sections.awaited.clear(journal);
-  sections.started.clear(journal);
-  // A start record has made the journal catch aborts, which the next round's handler may not do.
-  if (workflows.undos.has(journal) && !command.catches_abort) sections.abort.clear(journal);
-  workflows.undos.endRound(group, journal);
-  setVersion(workflows.journals, journal, command.version);
-  detachChildren(workflows, journal);
-  raiseGeneration(workflows, journal, now.wall_ms, now.locate(command.record));
-  Object.assign(journal, { entries: 0, finished: 0, wait: 0, bytes: command.record.length });
-  writer.resetAttempts();
-  writer.save();
-  workflows.aborts.endCleanUp(group, command.id);
-  interrupt(group, delivery, CONTINUED, () => group.unsettled.wake(delivery, now.wall_ms));
-  return null;
-}
 
 /**
  * Restarts the attempts of a redriven message's steps. Unless `from_step_hash` is 0, it also removes the entry of that name
@@ -107,7 +39,7 @@ function restartJournal(group: LeaseGroup, id: number, from_step_hash: number, n
   const journals = workflowsOf(group)?.journals;
   const journal = journals?.get(group, id);
   if (journal === undefined || journals === undefined || !hasFeature(now.level, 'workflow_control')) return;
-  if (journals.failedStepOf(group, id) !== undefined) workflowsOf(group)?.forgetFailedStep(journal);
+  if (journals.failedStepOf(group, id) !== undefined) journals.forgetFailedStep(journal);
   const may_have_failed_join = journal.parent !== 0 && hasFeature(now.level, 'join_repairs');
   const is_finished = journal.entries === journal.finished && !workflowsOf(group)?.undos.isUndoing(journal);
   if (from_step_hash === 0 && is_finished && !may_have_failed_join) return;
@@ -131,7 +63,7 @@ export function finishRestart(group: LeaseGroup, id: number): void {
   if (workflows === null || journal === undefined || request === undefined) return;
   const { journals, aborts } = workflows;
   const [entries, signals] = [journals.entries.entriesOf(journal), journals.entries.signalsOf(journal)];
-  const version = lastingVersionOf(group, journal);
+  const version = lastingVersionOf(journals, group, journal);
   const repeats_join = hasFeature(workflows.level, 'join_repairs') && !workflows.undos.isUndoing(journal);
   const from_step_hash = request.from_step_hash || (repeats_join ? failedJoinOf(journals, journal, entries) : 0);
   const { removed, renewed, unordered } = workflows.undos.has(journal)
@@ -146,7 +78,7 @@ export function finishRestart(group: LeaseGroup, id: number): void {
   journals.entries.rewrite(journal, [...kept, ...rows]);
   journals.sections.restart.clear(journal);
   // The journal may have no other row to reserve its number.
-  workflows.forgetFailedStep(journal);
+  journals.forgetFailedStep(journal);
   if (removed.size > 0) {
     if (hasFeature(workflows.level, 'replaced_children')) replaceChildren(workflows, journal, removed);
     removeChildren(workflows, journal, entries, removed);
@@ -268,7 +200,7 @@ function lowerRanks({ journals }: Workflows, journal: Journal, rank: number): vo
 }
 
 /** Stops counting all children of a journal. While some of them run, it keeps its parent's row, so that an abort reaches them. */
-function detachChildren(workflows: Workflows, journal: Journal): void {
+export function detachChildren(workflows: Workflows, journal: Journal): void {
   const { children, spawns, removed_children, redriven_children } = workflows.journals.sections;
   const parent = workflows.spawned.parents.get(journal.parent);
   const { total, acknowledged, failed } = parent ?? NO_CHILDREN;
@@ -284,7 +216,12 @@ function detachChildren(workflows: Workflows, journal: Journal): void {
 }
 
 /** With `carried`, the workflow continues as new. Otherwise the carried value stays. */
-function raiseGeneration({ journals }: Workflows, journal: Journal, since_ms: number, carried?: RecordLocation): void {
+export function raiseGeneration(
+  { journals }: Workflows,
+  journal: Journal,
+  since_ms: number,
+  carried?: RecordLocation,
+): void {
   const section = journals.sections.generation;
   const earlier = section.get(journal);
   const { instance, offset, length, checksum } = carried ?? earlier ?? NO_RECORD;

@@ -13,7 +13,6 @@ import type { MessageRef } from '../../../queue/tables/message_ref.js';
 import type { NamedTable } from '../../../queue/tables/message_table.js';
 import { type MessageTable, TableId } from '../../../queue/tables/message_table.js';
 import { NO_DETAILS } from '../../../queue/tables/outcomes.js';
-import { NO_RECORD } from '../../../queue/tables/row_table.js';
 import { isUnfinished } from '../../../queue/unfinished.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import { CaughtAborts } from './aborts.js';
@@ -44,10 +43,10 @@ export interface UnreadEnd {
 
 /** The workflows of one partition. */
 export class Workflows {
-  readonly journals = new Journals();
+  readonly spawned = new Spawned();
+  readonly journals = new Journals(this.spawned);
   readonly aborts = new CaughtAborts(this.journals);
   readonly signal_reads = new SignalReads(this.journals.rows);
-  readonly spawned = new Spawned();
   readonly children = new Children();
   readonly child_lifecycle: ChildLifecycle;
   readonly undos: Undos;
@@ -122,14 +121,8 @@ export class Workflows {
     const journal = this.journals.get(group, id);
     if (journal === undefined) return;
     const { failed_step, restart } = this.journals.sections;
-    if (failed_step.get(journal)?.length) this.forgetFailedStep(journal);
+    if (failed_step.get(journal)?.length) this.journals.forgetFailedStep(journal);
     if (restart.get(journal) !== undefined) finishRestart(group, id);
-  }
-
-  /** The row stays without its record, because a journal needs a row to reserve its number. */
-  forgetFailedStep(journal: Journal): void {
-    const { failed_step } = this.journals.sections;
-    failed_step.put({ key: failed_step.keyOf(journal), ...NO_RECORD });
   }
 
   /** The counts of a message's children, if it has any. */
@@ -229,7 +222,7 @@ export class Workflows {
     const { journals, undos } = this;
     const journal = journals.get(group, id);
     const marks = undos.marksOf(journal);
-    const version = lastingVersionOf(group, journal);
+    const version = lastingVersionOf(journals, group, journal);
     journals.clear(group, id);
     this.signal_reads.onChange?.(id);
     if (journal !== undefined) this.detachParent(journal);

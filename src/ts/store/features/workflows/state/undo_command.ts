@@ -13,9 +13,9 @@ import { stopCatching } from './abort_requests.js';
 import { namesOf } from './dependents.js';
 import type { StartRow } from './journal_rows.js';
 import { type Admitted, bytesMaxAt, findLeased, JournalWriter, leaseLost } from './journal_writer.js';
+import { replaceChildren } from './replace_children.js';
 import { finishRestart } from './restarts.js';
 import { workflowsOf } from './slot.js';
-import { replaceChildren } from './spawns.js';
 import { isDue, NO_UNDOS, type UndoState } from './undos.js';
 
 /**

@@ -14,7 +14,7 @@ import {
   type StartRow,
 } from './journal_rows.js';
 import type { Journal } from './journals.js';
-import { replaceChildren } from './spawns.js';
+import { replaceChildren } from './replace_children.js';
 import type { Workflows } from './state.js';
 import { NO_UNDOS, needsUndo, StartState, type UndoState } from './undos.js';
 

@@ -1,8 +1,6 @@
 /** The version under which a workflow began. A journal without the row `version` began under version 0, or not yet. */
 import type { LeaseGroup } from '../../../queue/lease_group.js';
 import type { Journal, Journals } from './journals.js';
-import { workflowsOf } from './slot.js';
-import type { Workflows } from './state.js';
 
 /** The version of a workflow, or undefined if it has not begun. Signals and aborts alone do not begin it. */
 export function versionOf({ sections }: Journals, journal: Journal): number | undefined {
@@ -27,10 +25,12 @@ export function setVersion({ sections }: Journals, journal: Journal, version: nu
  * The version that a redrive or a replay must keep. A journal without entries needs a row for version 0, which only a
  * queue with `stable_keys` spends on every workflow.
  */
-export function lastingVersionOf(group: LeaseGroup, journal: Journal | undefined): number | undefined {
-  const { settings } = group;
-  const workflows = workflowsOf(group);
-  const version = journal && workflows ? versionOf(workflows.journals, journal) : undefined;
+export function lastingVersionOf(
+  journals: Journals,
+  { settings }: LeaseGroup,
+  journal: Journal | undefined,
+): number | undefined {
+  const version = journal && versionOf(journals, journal);
   return settings.stable_keys ? version : version || undefined;
 }
 
@@ -42,10 +42,10 @@ export function keepVersion(journals: Journals, journal: Journal, version: numbe
 }
 
 /** Lets an empty journal take the version of its next write. One that has a generation keeps its version. */
-export function forgetVersion(workflows: Workflows, journal: Journal): void {
-  const { generation, version } = workflows.journals.sections;
+export function forgetVersion(journals: Journals, journal: Journal): void {
+  const { generation, version } = journals.sections;
   if (generation.get(journal) !== undefined) return;
   version.clear(journal);
   // The journal may have no other row to reserve its number.
-  workflows.forgetFailedStep(journal);
+  journals.forgetFailedStep(journal);
 }
