@@ -88,13 +88,13 @@ const SUBFOLDERS: Readonly<Record<string, string>> = {
   'postgres/outbox': 'schema',
   'postgres/relay': 'schema outbox follow_ups',
   'producer/send': 'routing',
-  'store/admin': 'shared',
-  'store/backup': 'shared named state',
-  'store/keys': 'named',
-  'store/named': 'shared keys pub_bridge',
-  'store/numbered': 'shared config state',
-  'store/pub_bridge': 'named',
-  'store/state': 'shared named numbered',
+  'store/cluster': 'shared queue features host',
+  'store/delivery': 'shared queue features cluster host',
+  'store/features': 'shared queue delivery cluster host',
+  'store/host': 'shared queue features delivery cluster numbered pub_bridge',
+  'store/numbered': 'shared host',
+  'store/pub_bridge': 'delivery host',
+  'store/queue': 'shared',
   'wal/portable': 'format',
   'wal/repair': 'format',
 };
@@ -111,8 +111,16 @@ const SDK_CYCLE = [
   ...['worker_factory', 'worker_options', 'message', 'step', 'step_calls', 'children'],
 ].map((name) => `sdk/api/${name}.ts`);
 
-/** Deterministic state machines, whose results depend only on their inputs. */
-const PURE = /^(?:paxos\/(?:core\/|bootstrap\/(?:machine|peer_memory|node_report)\.ts)|store\/named\/replicated\/)/;
+/** The code that applies the commands of named queues on every replica, and the state machine that calls it. */
+const REPLICATED =
+  /^store\/(?:queue\/|(?:features|cluster)\/\w+\/state\/|host\/(?:partitions\/|state\/|changes\/(?:records|repeated_send)\.ts))/;
+/** The folders that serve only named queues. `host/` and `pub_bridge/` serve numbered queues too. */
+const NAMED_QUEUES = /^store\/(?:queue|features|delivery|cluster|host\/(?:partitions|changes))\//;
+/** The most files of `store/` that may reach each other through imports. */
+const STORE_CYCLE_FILES_MAX = 10;
+
+/** Deterministic state machines, whose results depend only on their inputs. So are the files of `REPLICATED`. */
+const PURE = /^paxos\/(?:core\/|bootstrap\/(?:machine|peer_memory|node_report)\.ts)/;
 /** This file takes a hash function from `node:crypto`, which gives the same result on every replica. */
 const PURE_WITH_PACKAGE = 'store/queue/digests.ts';
 const IMPURE =
@@ -138,6 +146,9 @@ const IMPORTS = FILES.flatMap(({ path, code }) =>
 );
 const LOCAL_IMPORTS = IMPORTS.flatMap(({ to, ...rest }) => (to === null ? [] : [{ to, ...rest }]));
 const CODE_IMPORTS = LOCAL_IMPORTS.filter(({ is_type }) => !is_type);
+/** The files that each file imports, types included. */
+const TARGETS = new Map(FILES.map(({ path }): [string, string[]] => [path, []]));
+for (const { from, to } of LOCAL_IMPORTS) TARGETS.get(from)?.push(to);
 
 /** The console reaches the gateway's declarations through `#gateway`. */
 function targetOf(path: string, name: string): string | null {
@@ -177,28 +188,6 @@ test('sub-folders import only the sibling folders that are listed for them', (t)
   t.deepEqual(forbidden, []);
 });
 
-test('named and numbered queues import nothing of each other, and their shared code imports neither', (t) => {
-  // Types count here. `store/pub_bridge/` may import both, and so may the files that assemble a store and its state.
-  const forbidden = { named: ['numbered'], numbered: ['named'], shared: ['named', 'numbered', 'pub_bridge'] };
-  for (const [folder, targets] of Object.entries(forbidden)) {
-    const imports = LOCAL_IMPORTS.filter(({ from }) => from.startsWith(`store/${folder}/`));
-    t.true(imports.length > 5, `the imports of store/${folder}/ were found`);
-    t.deepEqual(
-      imports.filter(({ to }) => targets.some((target) => to.startsWith(`store/${target}/`))),
-      [],
-    );
-  }
-});
-
-test('only the replay of stored commands knows the feature levels below the lowest that serves', (t) => {
-  const importers = LOCAL_IMPORTS.filter(({ to }) => to === 'store/queue/stored_levels.ts');
-  t.true(importers.length > 5, 'the imports were found');
-  t.deepEqual(
-    importers.filter(({ from }) => !/^store\/(?:named\/replicated|state)\//.test(from)),
-    [],
-  );
-});
-
 test("the gateway's operations import neither Fastify nor a transport, not even types", (t) => {
   const fastify = IMPORTS.filter(({ name }) => /^@?fastify\b/.test(name));
   t.true(fastify.length > 5, 'the imports were found');
@@ -228,8 +217,16 @@ function cyclesOf(imports: typeof LOCAL_IMPORTS): string[] {
     visited.add(file);
     for (const { from, to } of imports) if (from === file) visit(to, [...trail, file]);
   };
-  for (const { path } of FILES) visit(path, []);
+  for (const { from } of imports) visit(from, []);
   return cycles;
+}
+
+/** Returns some files, and all that they import directly or indirectly. */
+function reachedFrom(files: readonly string[]): Set<string> {
+  const reached = new Set(files);
+  // The loop also visits the files that it adds.
+  for (const file of reached) for (const target of TARGETS.get(file) ?? []) reached.add(target);
+  return reached;
 }
 
 test('no file imports its own code through a cycle', (t) => {
@@ -240,6 +237,74 @@ test("the files of the gateway's stream form no cycle, not even through types", 
   const imports = LOCAL_IMPORTS.filter(({ from }) => from.startsWith('gateway/stream/'));
   t.true(imports.length > 20, 'the imports were found');
   t.deepEqual(cyclesOf(imports), []);
+});
+
+/** The imports within `store/`, types included. */
+const STORE_IMPORTS = LOCAL_IMPORTS.filter(({ from, to }) => from.startsWith('store/') && to.startsWith('store/'));
+
+test('the core of the queue imports only itself and the shared code of the store, even for types', (t) => {
+  const imports = STORE_IMPORTS.filter(({ from }) => from.startsWith('store/queue/'));
+  t.true(imports.length > 100, 'the imports were found');
+  t.deepEqual(
+    imports.filter(({ to }) => !/^store\/(?:queue|shared)\//.test(to)),
+    [],
+  );
+});
+
+test('the replicated states of features import each other without a cycle, even through types', (t) => {
+  const featureOf = (path: string): string => /^store\/features\/(\w+)\/state\//.exec(path)?.[1] ?? '';
+  const imports = STORE_IMPORTS.map((each) => ({ ...each, from: featureOf(each.from), to: featureOf(each.to) }));
+  const between = imports.filter(({ from, to }) => from !== '' && to !== '' && from !== to);
+  t.true(between.length > 20, 'the imports were found');
+  t.deepEqual(cyclesOf(between), []);
+});
+
+test(`no cycle in the store has more than ${STORE_CYCLE_FILES_MAX} files, even through types`, (t) => {
+  const files = FILES.map(({ path }) => path).filter((path) => path.startsWith('store/'));
+  const reached = new Map(files.map((file) => [file, reachedFrom([file])]));
+  const cycles = [...reached].map(([file, targets]) => [...targets].filter((each) => reached.get(each)?.has(file)));
+  t.true(cycles.length > 300, 'the files were found');
+  t.deepEqual(cycles.find(({ length }) => length > STORE_CYCLE_FILES_MAX) ?? [], []);
+});
+
+test("replicated code imports none of the master's code, not even types", (t) => {
+  const imports = STORE_IMPORTS.filter(({ from }) => REPLICATED.test(from));
+  t.true(imports.length > 100, 'the imports were found');
+  // The state machine also applies the commands of numbered queues, whose folders have no separate replicated part.
+  const isAllowed = ({ from, to }: { from: string; to: string }): boolean =>
+    REPLICATED.test(to) ||
+    to.startsWith('store/shared/') ||
+    (from.startsWith('store/host/state/') && to.startsWith('store/numbered/'));
+  t.deepEqual(
+    imports.filter((each) => !isAllowed(each)),
+    [],
+  );
+});
+
+test('only the replay of stored commands knows the feature levels below the lowest that serves', (t) => {
+  const importers = LOCAL_IMPORTS.filter(({ to }) => to === 'store/queue/stored_levels.ts');
+  t.true(importers.length > 5, 'the imports were found');
+  t.deepEqual(
+    importers.filter(({ from }) => !REPLICATED.test(from)),
+    [],
+  );
+});
+
+test('named and numbered queues import nothing of each other, and their shared code imports neither', (t) => {
+  const numbered = /^store\/numbered\//;
+  const rules = [
+    { importer: NAMED_QUEUES, forbidden: [numbered] },
+    { importer: numbered, forbidden: [NAMED_QUEUES] },
+    { importer: /^store\/shared\//, forbidden: [NAMED_QUEUES, numbered, /^store\/pub_bridge\//] },
+  ];
+  for (const { importer, forbidden } of rules) {
+    const imports = LOCAL_IMPORTS.filter(({ from }) => importer.test(from));
+    t.true(imports.length > 5, `the imports of ${importer} were found`);
+    t.deepEqual(
+      imports.filter(({ to }) => forbidden.some((each) => each.test(to))),
+      [],
+    );
+  }
 });
 
 const SDK_IMPORTS = LOCAL_IMPORTS.filter(({ from, to }) => from.startsWith('sdk/') && to.startsWith('sdk/'));
@@ -282,9 +347,7 @@ test('the modules that the console shares with the server import nothing but eac
 });
 
 test('the entry points of the client package do not reach the addon, not even through types', (t) => {
-  const reached = new Set(['client.ts', 'opentelemetry.ts', 'postgres.ts']);
-  // The loop also visits the files that it adds.
-  for (const file of reached) for (const { from, to } of LOCAL_IMPORTS) if (from === file) reached.add(to);
+  const reached = reachedFrom(['client.ts', 'opentelemetry.ts', 'postgres.ts']);
   t.true(reached.size > 50, 'the imports were found');
   t.deepEqual(
     LOCAL_IMPORTS.filter(({ from, to }) => reached.has(from) && to.startsWith('common/addon/')),
@@ -301,23 +364,15 @@ test('the Paxos core imports nothing but itself, errors.ts and the coding of int
 });
 
 test('the deterministic state machines use no packages, clock, randomness or promises', (t) => {
-  const pure = FILES.filter(({ path }) => PURE.test(path));
-  t.true(pure.length > 5, 'the files were found');
+  const isPure = (path: string): boolean => PURE.test(path) || REPLICATED.test(path);
+  const pure = FILES.filter(({ path }) => isPure(path));
+  t.true(pure.length > 100, 'the files were found');
   for (const { path, code } of pure) t.is(IMPURE.exec(code), null, path);
   t.deepEqual(
-    IMPORTS.filter(({ from, to }) => PURE.test(from) && to === null).map(({ from }) => from),
+    IMPORTS.filter(({ from, to }) => isPure(from) && to === null).map(({ from }) => from),
     [PURE_WITH_PACKAGE],
   );
   t.regex(FILES.find(({ path }) => path === PURE_WITH_PACKAGE)?.code ?? '', /^import \{ hash \} from 'node:crypto';$/m);
-});
-
-test('the replicated state of named queues imports nothing else of store/named, not even types', (t) => {
-  const imports = LOCAL_IMPORTS.filter(({ from }) => from.startsWith('store/named/replicated/'));
-  t.true(imports.length > 100, 'the imports were found');
-  t.deepEqual(
-    imports.filter(({ to }) => /^store\/named\/(?!replicated\/)/.test(to)),
-    [],
-  );
 });
 
 test('no file imports a value of node:http, which would load a second copy of undici', (t) => {
