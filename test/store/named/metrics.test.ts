@@ -87,6 +87,13 @@ async function startInTwoPaxosGroups(t: ExecutionContext) {
   return { haltAfterFirst, ...virtual };
 }
 
+test('a partition with sparse state counts its replaced messages before any dedup_id or checkpoint', async (t) => {
+  const { client, store, run } = startVirtual(t);
+  await run(client.catalog.createQueue('jobs'));
+  await run(sendAll(client, 'jobs', message('x', { retry: { max_attempts: 2 } })));
+  t.deepEqual(await scrape(store, 'queue_replaced_total'), [0]);
+});
+
 test("a queue's series end when its first partition is deleted", async (t) => {
   const { client, store, haltAfterFirst } = await startInTwoPaxosGroups(t);
   t.deepEqual(await scrape(store, 'queue_sent_total'), [20]);

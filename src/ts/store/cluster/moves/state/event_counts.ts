@@ -15,7 +15,8 @@ export const PARTITION_COUNTS = {
   sent: ({ sent }) => sent,
   expired_without_group: ({ expired }) => expired,
   unmatched: ({ unmatched, has_filters }) => (has_filters || unmatched > 0 ? unmatched : undefined),
-  replaced: (partition) => dedupIdsOf(partition)?.replaced_count,
+  // A snapshot attaches the ids to any partition with sparse state, and must not make a series appear.
+  replaced: (partition) => (partition.sparse === null ? undefined : (dedupIdsOf(partition)?.replaced_count ?? 0)),
   schedule_runs: (partition) => schedulesOf(partition)?.sent_runs,
   schedule_missed_runs: (partition) => schedulesOf(partition)?.missed_runs,
   steps: (partition) => workflowsOf(partition)?.step_count,
