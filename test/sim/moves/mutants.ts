@@ -1,7 +1,7 @@
 /** Deliberate bugs in moves. The simulator must catch some, and the tests of virtual stores the others. */
 import type { PlantedMutant } from '../../support/mutants.js';
 
-const [REPLICATED, MASTER] = ['store/named/replicated/moves/', 'store/named/master/moves/'];
+const [REPLICATED, MASTER] = ['store/cluster/moves/state/', 'store/cluster/moves/master/'];
 const [APPLY, STATE, DRIVER] = [`${REPLICATED}apply.js`, `${REPLICATED}moved_state.js`, `${MASTER}driver.js`];
 
 type Bug = [name: string, file: string, from: string, to: string, failing_test: RegExp];

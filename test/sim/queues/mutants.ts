@@ -4,7 +4,7 @@ import type { PlantedMutant } from '../../support/mutants.js';
 const BACKLOG = 'store/queue/lanes/backlog.js';
 const SCHEDULER = 'store/queue/lanes/scheduler.js';
 const OUTCOMES = 'store/queue/tables/outcomes.js';
-const GROUP_CONTROL = 'store/queue/aborts.js';
+const ABORTS = 'store/queue/aborts.js';
 const LEASE_GROUP = 'store/queue/lease_group.js';
 const SETTLE = 'store/queue/settle.js';
 const PAIRS_TEST = 'test/sim/queues/pairs/pairs.test.js';
@@ -51,7 +51,7 @@ export const MUTANTS: readonly PlantedMutant[] = [
     name: 'every nack with `dead` counts as a refusal',
     violation: /no message passes a failed one/,
     test_file: PAIRS_TEST,
-    changes: [{ file: SETTLE, from: 'reason, settlement.refused)', to: 'reason, dead)' }],
+    changes: [{ file: SETTLE, from: 'reason, refused)', to: 'reason, dead)' }],
   },
   {
     name: 'an expired last lease frees its key',
@@ -60,8 +60,8 @@ export const MUTANTS: readonly PlantedMutant[] = [
     changes: [
       {
         file: SETTLE,
-        from: 'deadLetter(leased, now.wall_ms, null)',
-        to: 'deadLetter(leased, now.wall_ms, null, true)',
+        from: 'deadLetter(delivery, now.wall_ms, null)',
+        to: 'deadLetter(delivery, now.wall_ms, null, true)',
       },
     ],
   },
@@ -106,16 +106,22 @@ export const MUTANTS: readonly PlantedMutant[] = [
     violation: /lost message:/,
     changes: [
       {
-        file: 'store/queue/settle.js',
-        from: 'unsettled.setState(leased, DeliveryState.WAITING);',
-        to: "group.settle(leased, 'acknowledged'); continue;",
+        file: SETTLE,
+        from: 'if (!isExhausted(group, delivery)) {',
+        to: "if (!isExhausted(group, delivery)) { return group.settle(delivery, 'acknowledged');",
       },
     ],
   },
   {
     name: 'an extension does not move the deadline',
     violation: /two leases of a message:/,
-    changes: [{ file: 'store/queue/settle.js', from: 'now.clock_ms + lease_ms', to: 'delivery.due_ms' }],
+    changes: [
+      {
+        file: SETTLE,
+        from: 'now.clock_ms + (duration_ms < 0 ? group.settings.lease_ms : duration_ms)',
+        to: 'delivery.due_ms',
+      },
+    ],
   },
   {
     name: 'the clock of a new master is ahead, which ends the running leases',
@@ -194,7 +200,7 @@ export const MUTANTS: readonly PlantedMutant[] = [
     violation: /acknowledged message returned:/,
     changes: [
       {
-        file: 'store/queue/settle.js',
+        file: SETTLE,
         from: 'if (!isAcknowledgeable(delivery)',
         to: 'if (delivery.state !== DeliveryState.IN_FLIGHT) return true; if (!isAcknowledgeable(delivery)',
       },
@@ -254,25 +260,25 @@ export const MUTANTS: readonly PlantedMutant[] = [
         to: 'has_space',
       },
       {
-        file: 'store/queue/settle.js',
+        file: SETTLE,
         from: 'return group.leases.endingOf(lease) === action;',
-        to: 'return group.leases.endingOf(lease) === action || (admitAck?.(index, undefined), false);',
+        to: 'return group.leases.endingOf(lease) === action || (request.admitAck?.(index, undefined), false);',
       },
     ],
   },
   {
     name: 'a receipt of an earlier delivery settles a later one',
     violation: /stale receipt accepted:/,
-    changes: [{ file: 'store/queue/settle.js', from: 'delivery?.lease !== lease', to: '!delivery?.lease' }],
+    changes: [{ file: SETTLE, from: 'delivery?.lease !== lease', to: '!delivery?.lease' }],
   },
   {
     name: 'a message survives the expiry of its last lease',
     violation: /too many attempts:/,
     changes: [
       {
-        file: 'store/queue/settle.js',
-        from: 'else if (isExhausted(group, leased))',
-        to: 'else if (false)',
+        file: SETTLE,
+        from: 'if (!isExhausted(group, delivery))',
+        to: 'if (true)',
       },
     ],
   },
@@ -292,7 +298,7 @@ export const MUTANTS: readonly PlantedMutant[] = [
     violation: /false outcome:/,
     changes: [
       {
-        file: 'store/features/results/state/status.js',
+        file: 'store/queue/outcome.js',
         from: 'bulk[outcome].has(first.position)',
         to: 'bulk[outcome].has(0)',
       },
@@ -362,12 +368,12 @@ export const MUTANTS: readonly PlantedMutant[] = [
   {
     name: 'an aborted message is retried after a nack or an expiry',
     violation: /aborted message started:/,
-    changes: [{ file: GROUP_CONTROL, from: 'ids.push(each.id);', to: 'continue;' }],
+    changes: [{ file: ABORTS, from: 'ids.push(each.id);', to: 'continue;' }],
   },
   {
     name: 'the late ack of an aborted message is answered, but its sends are dropped',
     violation: /ack lost:/,
-    changes: [{ file: 'store/queue/settle.js', from: 'admitAck?.(index, undefined) === false', to: 'false' }],
+    changes: [{ file: SETTLE, from: 'request.admitAck?.(index, undefined) === false', to: 'false' }],
   },
   {
     name: 'a replacement ends the new message together with the old one',

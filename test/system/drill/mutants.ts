@@ -110,7 +110,7 @@ export const MUTANTS: readonly DrillMutant[] = [
   },
   {
     name: 'a replay with only_purged is an ordinary one',
-    changes: [{ file: 'store/host/partitions/feature.js', from: 'if (replay.only_purged)', to: 'if (false)' }],
+    changes: [{ file: 'store/features/replays/state/commands.js', from: 'if (replay.only_purged)', to: 'if (false)' }],
     violation: /^Order finished-before-purge.*\n {2}repeated: charge$/m,
     seed: 14,
   },

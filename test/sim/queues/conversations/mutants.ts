@@ -1,7 +1,7 @@
 /** Deliberate bugs in the queues of signals. The simulator must name the rule that each one breaks. */
 import type { PlantedMutant } from '../../../support/mutants.js';
 
-const FOLDER = 'store/named/replicated/workflows';
+const FOLDER = 'store/features/workflows/state';
 const [RESTARTS, SIGNALS, WAITS] = [`${FOLDER}/restarts.js`, `${FOLDER}/signals.js`, `${FOLDER}/waits.js`];
 
 /** The simulator of named queues moves nothing, so the simulator of moves must catch this one. */
@@ -12,7 +12,7 @@ export const SIGNAL_LOST_IN_MOVE: PlantedMutant = {
     {
       file: 'store/cluster/moves/state/moved_state.js',
       from: 'partitions.add(partition);',
-      to: `for (const { journals } of partition.control?.workflows ? [partition.control.workflows] : [])
+      to: `for (const { journals } of partition.features.states.filter((state) => state.journals))
           for (const journal of [...journals.by_group.values()].flatMap((table) => [...table.range(0)]))
             journals.rows.remove(journals.entries.signalsOf(journal).at(-1)?.position ?? 0);
           partitions.add(partition);`,

@@ -1,8 +1,8 @@
 import type { PlantedMutant } from '../../../support/mutants.js';
 
-const LEASES = 'store/named/replicated/leases';
-const BACKLOG = `${LEASES}/lanes/backlog.js`;
-const SCHEDULER = `${LEASES}/lanes/scheduler.js`;
+const QUEUE = 'store/queue';
+const BACKLOG = `${QUEUE}/lanes/backlog.js`;
+const SCHEDULER = `${QUEUE}/lanes/scheduler.js`;
 
 /** The bugs in filters and holds that the simulator must find. */
 export const FILTER_MUTANTS: readonly PlantedMutant[] = [
@@ -12,25 +12,25 @@ export const FILTER_MUTANTS: readonly PlantedMutant[] = [
     changes: [
       { file: BACKLOG, from: '(this.#group.filter ?? this.#shared).chains', to: 'this.#shared.chains' },
       { file: BACKLOG, from: 'ref.key_hash !== 0 && this.#group.filter === null', to: 'ref.key_hash !== 0' },
-      { file: `${LEASES}/lanes/shared_backlog.js`, from: 'groups.some(usesSharedChains)', to: 'true' },
+      { file: `${QUEUE}/lanes/shared_backlog.js`, from: 'groups.some(usesSharedChains)', to: 'true' },
     ],
   },
   {
     name: 'a replay leaves out an unsettled message of another kind',
     violation: /key overtaken:/,
     changes: [
-      { file: `${LEASES}/lanes/replay.js`, from: '!this.#taken.positions.has(position) && !group', to: '!group' },
+      { file: `${QUEUE}/lanes/replay.js`, from: '!this.#taken.positions.has(position) && !group', to: '!group' },
     ],
   },
   {
     name: 'a new message ignores the filter',
     violation: /unwanted kind:/,
-    changes: [{ file: `${LEASES}/partition.js`, from: 'if (group.accepts(ref))', to: 'if (true)' }],
+    changes: [{ file: `${QUEUE}/partition.js`, from: 'if (group.accepts(ref))', to: 'if (true)' }],
   },
   {
     name: 'a delayed message loses its kind',
     violation: /missing kind:/,
-    changes: [{ file: `${LEASES}/message_ref.js`, from: 'ref.kind_hash)', to: '0)' }],
+    changes: [{ file: `${QUEUE}/tables/message_ref.js`, from: 'ref.kind_hash)', to: '0)' }],
   },
   {
     name: 'the scheduler ignores the hold of a tenant',
@@ -55,6 +55,6 @@ export const FILTER_MUTANTS: readonly PlantedMutant[] = [
   {
     name: 'a resume ends no hold',
     violation: /held without a hold:/,
-    changes: [{ file: `${LEASES}/lanes/lane_group.js`, from: 'this.scheduler.endHolds();', to: ';' }],
+    changes: [{ file: `${QUEUE}/lanes/lane_group.js`, from: 'this.scheduler.endHolds();', to: ';' }],
   },
 ];

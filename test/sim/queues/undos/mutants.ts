@@ -1,7 +1,7 @@
 /** Deliberate bugs in undos. The simulator must name the rule that each one breaks. */
 import type { PlantedMutant } from '../../../support/mutants.js';
 
-const FOLDER = 'store/named/replicated/workflows';
+const FOLDER = 'store/features/workflows/state';
 
 export const UNDO_MUTANTS: readonly PlantedMutant[] = [
   {

@@ -1,7 +1,7 @@
 /** Deliberate bugs in workflows. The simulator must name the rule that each one breaks. */
 import type { PlantedMutant } from '../../../support/mutants.js';
 
-const FOLDER = 'store/named/replicated/workflows';
+const FOLDER = 'store/features/workflows/state';
 const [STEPS, SPAWNS, WAITS] = [`${FOLDER}/steps.js`, `${FOLDER}/spawns.js`, `${FOLDER}/waits.js`];
 const RESTORES = 'test/sim/queues/workflows/restores.test.js';
 

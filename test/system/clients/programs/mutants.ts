@@ -1,9 +1,9 @@
 /** Deliberate bugs that the generated sagas must reveal. */
 import type { Change, PlantedMutant } from '../../../support/mutants.js';
 
-const STORE = 'store/named/replicated';
+const WORKFLOWS = 'store/features/workflows/state';
 const NO_WAIT: Change = {
-  file: `${STORE}/workflows/state.js`,
+  file: `${WORKFLOWS}/state.js`,
   from: 'this.awaitedChildrenOf(group, id).replaced > 0',
   to: 'false',
 };
@@ -18,7 +18,7 @@ export const SAGA_MUTANTS: readonly PlantedMutant[] = [
   {
     name: 'an abort misses a dead letter',
     violation: /^run after an abort:/,
-    changes: [{ file: `${STORE}/leases/control/abort.js`, from: 'is_here || has_moved', to: 'false' }],
+    changes: [{ file: 'store/features/aborts/state/abort.js', from: 'is_here || has_moved', to: 'false' }],
   },
   {
     name: 'a replaced child is not aborted',
@@ -26,11 +26,11 @@ export const SAGA_MUTANTS: readonly PlantedMutant[] = [
     changes: [
       NO_WAIT,
       {
-        file: `${STORE}/workflows/child_lifecycle.js`,
+        file: `${WORKFLOWS}/child_lifecycle.js`,
         from: 'this.#abortMessage(',
         to: 'if (!are_replaced) this.#abortMessage(',
       },
-      { file: `${STORE}/workflows/child_lifecycle.js`, from: 'is_forced || !group.isAbortRequested(id)', to: 'false' },
+      { file: `${WORKFLOWS}/child_lifecycle.js`, from: 'is_forced || !group.isAbortRequested(id)', to: 'false' },
     ],
   },
   { name: 'a replacement waits for no running child', violation: /^step of a replaced child:/, changes: [NO_WAIT] },

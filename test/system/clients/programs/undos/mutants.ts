@@ -1,7 +1,7 @@
 /** Deliberate bugs that the generated workflows with undos must reveal. */
 import type { PlantedMutant } from '../../../../support/mutants.js';
 
-const STORE = 'store/named/replicated/workflows';
+const STORE = 'store/features/workflows/state';
 
 /** The bugs in the server and in the Node.js SDK. */
 export const UNDO_MUTANTS: readonly PlantedMutant[] = [
