@@ -10,7 +10,17 @@ import { collectCoverage, guardsOf } from './test/coverage.mjs';
 import { CI_PARTS, compiledPath, partOf, testNames } from './test/parts.mjs';
 import { runFiles } from './test/pool.mjs';
 
-const FOLDERS = ['store/named', 'paxos', 'gateway', 'sdk', 'postgres'];
+const FOLDERS = [
+  'store/queue',
+  'store/features',
+  'store/delivery',
+  'store/cluster',
+  'store/host',
+  'paxos',
+  'gateway',
+  'sdk',
+  'postgres',
+];
 /** The name under which `--tests` selects the Python client's tests, which start nodes too. */
 const PYTEST = 'pytest';
 const TEXT_MAX = 160;

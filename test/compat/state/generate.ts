@@ -47,7 +47,9 @@ const [release = '', seeds = SEEDS] = process.argv.slice(2);
 assert.ok(release, 'usage: generate.js RELEASE_FOLDER [SEEDS]');
 const version = versionOf(release);
 const load = <Module>(path: string): Promise<Module> => import(pathToFileURL(resolve(release, 'dist', path)).href);
-const { StoreStateMachine } = await load<typeof Machine>('src/ts/store/host/state/state_machine.js');
+// The releases up to 0.8.0 have no folder host/.
+const host = existsSync(resolve(release, 'src/ts/store/host')) ? 'src/ts/store/host' : 'src/ts/store';
+const { StoreStateMachine } = await load<typeof Machine>(`${host}/state/state_machine.js`);
 // The releases up to 0.5.0 keep this simulator in test/sim_queues.
 const pairs = existsSync(resolve(release, 'test/sim_queues')) ? 'test/sim_queues/pairs' : 'test/sim/queues/pairs';
 const { simulate } = await load<typeof Simulation>(`${pairs}/simulation.js`);
@@ -120,7 +122,7 @@ if (levelOfRelease(version) >= 5) {
     logs.push(...[...level7Logs(fixture), ...(await level7StoreLogs(workflows))].map(withDigests));
   }
   if (levelOfRelease(version) >= 8)
-    logs.push(...[...level8Logs(fixture), ...(await level8StoreLogs(load))].map(withDigests));
+    logs.push(...[...level8Logs(fixture), ...(await level8StoreLogs(load, host))].map(withDigests));
 }
 const runs: Run[] = [];
 for (let seed = 1; seed <= Number(seeds); seed += 1) {

@@ -92,12 +92,12 @@ function logsOf(name: string, { stores }: VirtualCluster, start?: LogStart): Pro
   return Promise.all(logs);
 }
 
-/** The logs without their digests. `load` imports a module of the release. */
-export async function level8StoreLogs(load: <Module>(path: string) => Promise<Module>): Promise<Log[]> {
+/** The logs without their digests. `load` imports a module of the release, and `host` is its folder with backup/. */
+export async function level8StoreLogs(load: <Module>(path: string) => Promise<Module>, host: string): Promise<Log[]> {
   const { startUndos } = await load<typeof Undos>('test/store/named/workflows/undos/fixture.js');
   const { startOutbox } = await load<typeof Sources>('test/store/named/sources/fixture.js');
   const restores = await load<typeof Restores>('test/store/named/restore/fixture.js');
-  const { RestorePause } = await load<typeof Pause>('src/ts/store/host/backup/pause.js');
+  const { RestorePause } = await load<typeof Pause>(`${host}/backup/pause.js`);
   // The fixtures need a test only to compare repeated replies, and for their last check of the stores.
   const checks: (() => void)[] = [];
   const teardown = (check: () => void): void => void checks.push(check);
