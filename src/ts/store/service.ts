@@ -1,4 +1,4 @@
-/** The store's data-plane RPC methods. Operator methods are in admin/. */
+/** The store's data-plane RPC methods. Operator methods are in host/admin/. */
 
 import { performance } from 'node:perf_hooks';
 import type { LogFields, Logger } from '../common/diagnostics/logger.js';

@@ -1,6 +1,6 @@
 /**
  * The store is the replicated service that holds the queues. This file assembles one replica from its state machine
- * (state/), its RPC methods (service.ts, admin/) and its background work (serving.ts).
+ * (host/state/), its RPC methods (service.ts, host/admin/) and its background work (serving.ts).
  */
 import { Registry } from 'prom-client';
 import type { Logger } from '../common/diagnostics/logger.js';

@@ -206,7 +206,7 @@ export class QueueContext {
     return is_master && !this.needsConversion(paxos_group);
   }
 
-  /** Whether the partitions of a Paxos group have yet to be converted to its feature level (background/converter.ts). */
+  /** Whether the partitions of a Paxos group have yet to be converted to its feature level (upkeep/converter.ts). */
   needsConversion(paxos_group: number): boolean {
     return this.state(paxos_group).needsConversion(this.options.log.featureLevel(paxos_group));
   }

@@ -1,6 +1,6 @@
 /**
- * This folder serves named queues (docs/internals/named-queues.md). It turns requests into the commands of leases/ and
- * catalog/, and does the background work of a master. Nothing here is replicated. This file assembles the parts.
+ * Assembles the parts that serve named queues (docs/internals/named-queues.md). They turn requests into the commands of
+ * partitions and of the catalog, and do the background work of a master. None of them is replicated.
  */
 
 import { sleep } from '../../common/time/environment.js';

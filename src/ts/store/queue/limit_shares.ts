@@ -1,6 +1,6 @@
 /**
  * A partition's shares of the limits that cover its whole queue: `max_bytes`, and the `concurrency` of each group. They
- * start equal, and a master moves them to the partitions that need them (../../master/shares/balancer.ts).
+ * start equal, and a master moves them to the partitions that need them (../features/shares/master/balancer.ts).
  */
 import type { ShareCommand } from '../../protocol/messages.js';
 import type { SectionReader, SectionWriter } from '../shared/sections.js';

@@ -1,6 +1,6 @@
 /**
- * This folder holds the data structures of a single queue: its index, cursors and digest, and the byte formats that
- * they need. It imports no other folder of the store at run time, so every other folder may use it.
+ * This folder holds what named and numbered queues have in common, such as digests, byte formats and the disk budget. It
+ * imports no other folder of the store at run time, so every other folder may use it.
  */
 
 /** The Paxos group that replicates a queue, in a store that has `groups` Paxos groups. */

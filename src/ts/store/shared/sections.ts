@@ -1,5 +1,5 @@
 /**
- * The container format of the two parts of a checkpoint, the snapshot and the retention record (state/snapshot.ts). It
+ * The container format of the two parts of a checkpoint, the snapshot and the retention record (host/state/snapshot.ts). It
  * is a list of named sections, so a later release can add a section without changing the others. All integers are
  * little-endian.
  *

@@ -1,4 +1,4 @@
-/** Applies acks with sends to the state machine of ../leases/fixture.ts. */
+/** Applies acks with sends to the state machine of ../replicated/leases/fixture.ts. */
 
 import type { ForwardedMessage } from '../../../../src/ts/protocol/messages.js';
 import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';

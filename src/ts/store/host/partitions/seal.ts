@@ -1,6 +1,6 @@
 /**
  * A *sealed* partition takes no new work, so one that is empty stays empty. The catalog seals the partitions of a queue while
- * a deletion counts their work (../../master/catalog/deletions.ts).
+ * a deletion counts their work (cluster/catalog/master/deletions.ts).
  */
 import type { PartitionCommand } from '../../../protocol/messages.js';
 import { SuspendedError } from '../../cluster/moves/state/placements.js';

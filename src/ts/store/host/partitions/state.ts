@@ -2,7 +2,7 @@
  * The snapshot section "partitions" of feature level 2, and "lane_partitions" of level 3. Each class documents the
  * encoding of its own part.
  *
- *   clock_ms u64 | wall_ms u64 | cluster id u64 | producer sequences (dedup/state.ts) | closed u32 |
+ *   clock_ms u64 | wall_ms u64 | cluster id u64 | producer sequences (shared/producer_sequences.ts) | closed u32 |
  *   closed x queue uid u32 | partitions u32 | partitions x partition, in the order of their creation
  */
 

@@ -3,12 +3,12 @@
  * little-endian. ADD and CURSORS are defined here; each feature defines its commands in its own command.ts.
  *
  *   ADD      kind 1 | version 1 | timestamp_ms u64 | the body of the Add request, unchanged
- *                   | version 2 | the same, but items are deduplicated by their sequence numbers (dedup/state.ts)
+ *                   | version 2 | the same, but items are deduplicated by their sequence numbers (numbered/dedup/)
  *                   | version 3 | timestamp_ms u64 | count u32 | count x number u64 | an Add request that holds the
- *                                 delayed items with these numbers, which have become due (delayed/state.ts)
+ *                                 delayed items with these numbers, which have become due (numbered/delayed/)
  *                   | version 4 | as version 2, with a deduplication quota for each queue (feature level 3)
  *   CURSORS  kind 2 | version 1 | count u32 | count x (queue_id i32, consumer_group u8, prev u64)
- *                   | version 2 | count u32 | count x (the same, and a 92-byte mark: reconciliation/mark_bytes.ts)
+ *                   | version 2 | count u32 | count x (the same, and a 92-byte mark: numbered/reconciliation/mark_bytes.ts)
  *
  * A replica stops at an unknown kind or version, because skipping a command would make it diverge from the others.
  */

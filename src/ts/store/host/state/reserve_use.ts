@@ -1,4 +1,4 @@
-/** Decides for each kind of command whether it may use the reserve of a full disk (../shared/disk_budget.ts). */
+/** Decides for each kind of command whether it may use the reserve of a full disk (shared/disk_budget.ts). */
 import type { DiskBudget } from '../../shared/disk_budget.js';
 import { CommandKind, type StoreCommand } from './command.js';
 
@@ -24,7 +24,7 @@ const RESERVE_USE: Readonly<Record<StoreCommand['kind'], 'no' | 'work' | 'carry'
   [CommandKind.end_restore_hold]: 'always',
   // An operator may replace a full node with a larger one.
   [CommandKind.member_list]: 'always',
-  // See ../named/master/full_disk.ts and ../named/master/catalog/allowance.ts.
+  // See ../upkeep/full_disk.ts and cluster/catalog/master/allowance.ts.
   [CommandKind.partition]: 'own_rules',
   [CommandKind.catalog]: 'own_rules',
 };

@@ -1,6 +1,6 @@
 /**
  * The two parts of a Paxos group's checkpoint. The snapshot is exactly the replicated state. The retention record lists
- * the items that this replica still keeps. Both consist of sections (queue/sections.ts), and all integers are
+ * the items that this replica still keeps. Both consist of sections (shared/sections.ts), and all integers are
  * little-endian. Features define the sections that are not shown here.
  *
  *   snapshot   section "queues": queues u32 | cursor of the group's newest item u64 | the queues, by ascending id

@@ -6,7 +6,7 @@
  *
  * Version 2 (feature level 3) has the same layout, and deduplicates like version 4 of ADD.
  *
- * The producer id and sequence numbers come from the request (dedup/state.ts), and are zero if it has none. When the
+ * The producer id and sequence numbers come from the request (../dedup/), and are zero if it has none. When the
  * items are due, the master proposes an ADD command of version 3 that contains them again, and that appends them to
  * their queue.
  */

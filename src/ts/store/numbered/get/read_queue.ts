@@ -3,7 +3,7 @@
  * matching items into the reply. It allocates nothing per item, because garbage collection would dominate a busy store.
  * The reply cannot be a slice of the log, because the wire protocol puts each item's cursor inside the item.
  *
- * Items are read in batches called windows (queue/read_window.ts). A window lists where each of its items lies in the
+ * Items are read in batches called windows (../queue/read_window.ts). A window lists where each of its items lies in the
  * log: in which Paxos value (the batch of commands chosen for one instance), and at which offset.
  */
 

@@ -1,5 +1,5 @@
 /**
- * The checkpoint sections of reconciliation (queue/sections.ts). All integers are little-endian.
+ * The checkpoint sections of reconciliation (shared/sections.ts). All integers are little-endian.
  *
  *   snapshot   section "reconciliation": queues u32 | instance of the last AUDIT u64 | the queues, by ascending id
  *   queue      id i32 | marks u32 | since u64 | since_items u64 | items u64 | digest 2 x i32 |

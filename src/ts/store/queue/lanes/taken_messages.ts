@@ -1,7 +1,7 @@
 /**
  * The positions of a lease group's unsettled messages, and what the scheduler knows about them.
  *
- * `Unsettled` (../unsettled.ts) has the leases and retries, and reports each change of a message to this class. Normally
+ * `Unsettled` (../tables/unsettled.ts) has the leases and retries, and reports each change of a message to this class. Normally
  * the scheduler learns of the change at once. After a replay it has forgotten all messages, so this class ignores the
  * changes of a message until replay.ts has scheduled that message again.
  */

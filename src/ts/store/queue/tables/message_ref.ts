@@ -21,7 +21,7 @@ export interface MessageRef extends RecordLocation {
   readonly time_ms: number;
   /** The number of deliveries that count against `max_attempts`. */
   readonly attempts: number;
-  /** The message's tenant and priority (lanes/lane.ts). Most messages have 0, so tables store it apart from the rest. */
+  /** The message's tenant and priority (../lanes/lane.ts). Most messages have 0, so tables store it apart from the rest. */
   readonly lane: number;
   /** The hash of the message's kind, if it has one. Tables store it like the lane, but unsettled rows leave it out. */
   readonly kind_hash?: number;

@@ -9,7 +9,7 @@ export const CHUNK_REFS_MAX = 2_048;
 export const LANE_BYTES = 8;
 /** The size of the hash of a reference's kind. */
 export const KIND_BYTES = 4;
-/** The indexes of a reference's two links, which lanes/key_chains.ts sets. */
+/** The indexes of a reference's two links, which ../lanes/key_chains.ts sets. */
 export const Link = { previous: 0, next: 1 } as const;
 const LINKS = 2;
 const ZEROS = new Uint8Array(CHUNK_REFS_MAX * LANE_BYTES);

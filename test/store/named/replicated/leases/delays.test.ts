@@ -105,7 +105,7 @@ test('a purge of the last group forgets which delayed messages it had purged bef
   t.is(queue.counts()?.delayed, 0);
 });
 
-test('a purge without delayed messages creates no control state', (t) => {
+test('a purge without delayed messages creates no sparse state', (t) => {
   const queue = new SteppedQueue({}, TWO_GROUPS);
   queue.apply('purge', {});
   t.is(queue.partition.sparse, null);

@@ -1,4 +1,4 @@
-/** The limits of leases/limits.ts, at their real sizes. */
+/** The limits of store/queue/limits.ts, at their real sizes. */
 import test from 'ava';
 import { encodePartitionCommand } from '../../../../../src/ts/store/host/partitions/command_format.js';
 import {

@@ -29,7 +29,7 @@ export interface StoreLoad {
 
 /**
  * The replicated list of queues, their groups and the API keys. It only stores entries: the master decides on each
- * change (changes.ts, key_changes.ts), and a command takes effect only if the catalog has not changed since then.
+ * change (../master/changes.ts, ../master/key_changes.ts), and a command takes effect only if the catalog has not changed since then.
  */
 export class Catalog {
   /** The number of changes so far. */

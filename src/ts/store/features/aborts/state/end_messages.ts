@@ -1,5 +1,5 @@
 /**
- * Applies one step of a purge or an abort by filter. The master selects the messages (../../master/results/end_matching.ts),
+ * Applies one step of a purge or an abort by filter. The master selects the messages (../master/end_matching.ts),
  * and the command names them by their ids. They may have ended or moved in between, so each is examined again.
  */
 import type { EndMessagesCommand } from '../../../../protocol/messages.js';

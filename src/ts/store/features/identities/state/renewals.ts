@@ -1,6 +1,4 @@
-/**
- * Records which messages the option `new_keys` has renewed in a group.
- */
+/** Records which messages the option `new_keys` has renewed in a group. */
 
 import { PositionSet } from '../../../queue/collections/position_set.js';
 import type { MessageRef } from '../../../queue/tables/message_ref.js';

@@ -1,4 +1,4 @@
-/** The rules for changing the push settings of a group, in the style of catalog/changes.ts. */
+/** The rules for changing the push settings of a group, in the style of cluster/catalog/master/changes.ts. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Environment } from '../../../../common/time/environment.js';
 import type { PushSettings, QueueEntry, ReplacedSecret, SetPushRequest } from '../../../../protocol/messages.js';

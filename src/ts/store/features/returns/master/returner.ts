@@ -1,4 +1,4 @@
-/** The master's part of the way back from a dead-letter queue. replicated/leases/returns.ts has the rest. */
+/** The master's part of the way back from a dead-letter queue. ../state/returns.ts has the rest. */
 
 import { mapInTurns } from '../../../../common/throttling/turn_budget.js';
 import type {

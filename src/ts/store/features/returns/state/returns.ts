@@ -1,6 +1,6 @@
 /**
  * The replicated part of the way back from a dead-letter queue. One command takes a message from all groups of that queue
- * and puts it in the partition's table `returning`. The master sends it from there to the queue that it came from, and a
+ * and puts it in a table of the partition (returning.ts). The master sends it from there to the queue that it came from, and a
  * second command then removes it. So the message is always in exactly one place from which it can be delivered.
  */
 

@@ -1,4 +1,4 @@
-/** Puts a partition into the situations that its control state has to cope with. */
+/** Puts a partition into the situations that its sparse state has to cope with. */
 import type { Init, StepCommand } from '../../../../../../src/ts/protocol/messages.js';
 import { StepKind } from '../../../../../../src/ts/protocol/queues/workflows.js';
 import { SectionReader, SectionWriter } from '../../../../../../src/ts/store/shared/sections.js';

@@ -16,7 +16,7 @@ test('a group that starts at the latest shows the earlier messages as skipped', 
   t.deepEqual(queue.outcomes(id), ['skipped']);
 });
 
-test('a new group gets no control state while no message has been aborted', (t) => {
+test('a new group gets no sparse state while no message has been aborted', (t) => {
   const queue = new SteppedQueue();
   queue.add('a', { retry: { max_attempts: 2 } });
   queue.update({}, TWO_GROUPS);

@@ -1,4 +1,4 @@
-/** The limits of leases/limits.ts, at their real sizes. */
+/** The limits of store/queue/limits.ts, at their real sizes. */
 
 import test from 'ava';
 import { DIGEST_BYTES } from '../../../../../../src/ts/store/queue/digests.js';
