@@ -15,6 +15,7 @@
  * | in flight | Its worker extends the lease.                           | in flight      | `extend` in settle.ts      |
  * |           | Its worker acknowledges it.                             | ended          | `acknowledge`              |
  * |           | Its worker nacks it.                                    | backoff        | `nack`                     |
+ * |           | Its worker nacks it with a delay of 0.                  | waiting        | `nack`                     |
  * |           | Its worker releases it, which costs no attempt.         | waiting        | `release`                  |
  * |           | Its worker releases it with a delay.                    | backoff        | `release`                  |
  * |           | Its lease expires, which costs an attempt.              | waiting        | `expire`                   |
@@ -24,6 +25,8 @@
  * | backoff   | Its time is over, or a feature wakes it.                | waiting        | `endDueTimers`             |
  * | waiting   | It is the first of its key, and a worker asks.          | in flight      | grant.ts                   |
  * |           | The ack of its expired lease arrives before a new one.  | ended          | `acknowledge`              |
+ * |           | The worker of its expired lease revives that.           | in flight      | lanes/selection.ts         |
+ * |           | That worker never started it. The attempt is refunded. | waiting        | `refundExpiry`             |
  * | dead      | An operator redrives it.                                | backlog        | lanes/redrives.ts          |
  * |           | An operator redrives it while it blocks its key.        | waiting        | lanes/redrives.ts          |
  * |           | It is dropped, or moves to a dead-letter queue.         | ended          | `removeDeadLetter`         |
@@ -34,7 +37,8 @@
  * and ends when that does.
  *
  * The messages of one key stay in order, because only the first of them that has not ended can get a lease. One reply
- * may carry the later ones too. With strict order, a dead letter leaves a *placeholder*, which keeps blocking its key.
+ * may carry the later ones too. A dead letter normally leaves a *placeholder*, which keeps blocking its key.
+ * `LeaseGroup.blocksKey` has the exceptions.
  */
 import { assert } from '../../errors.js';
 import { type Delivery, DeliveryState } from './tables/delivery.js';

@@ -363,7 +363,7 @@ export class Partition implements MessageSource {
 
   /** Returns `sparse`, and creates it if necessary. */
   useSparse(): SparseState {
-    assert(this.shared !== null, 'the partition is at feature level 4');
+    assert(this.shared !== null, 'a partition with sparse state has lanes');
     this.sparse ??= new SparseState(this);
     return this.sparse;
   }

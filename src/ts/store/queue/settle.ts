@@ -5,7 +5,7 @@
  * the later ones, its *successors*, are withdrawn, which keeps the key in order.
  *
  * Any request may arrive twice, or late. So each lease has a number, the group remembers how recent leases have ended,
- * and a repetition gets the same answer as the first request, without a second effect.
+ * and a repetition gets the same answer as the first request. Only an extension has an effect again: it renews the lease.
  */
 import { HOLD_MS_MAX } from '../../common/queue_api/api_limits.js';
 import type { Settlement } from '../../protocol/messages.js';
@@ -103,6 +103,7 @@ function acknowledgeAborted(request: Request, index: number, id: number, lease: 
 /** Moves the deadline of a lease. */
 function extend({ group, settlement, now }: Request, index: number, delivery: Delivery): boolean {
   const { duration_ms, deadlines, revives } = settlement;
+  // With `revives`, a lease that has expired counts again, as Amazon SQS's visibility timeout does.
   if (revives) group.revive(delivery, now);
   if (delivery.state !== DeliveryState.IN_FLIGHT) return false;
   const due_ms = now.clock_ms + (duration_ms < 0 ? group.settings.lease_ms : duration_ms);
@@ -119,6 +120,7 @@ function release({ group, settlement, now }: Request, delivery: Delivery): void 
   withdrawSuccessors(group, delivery);
   // The worker usually releases the later messages too, and that should succeed.
   group.revokeSuccessors(delivery, SettleAction.RELEASE);
+  // With this flag, the message keeps the time of its first delivery, which a refunded first attempt would erase.
   if (keeps_first_attempt && delivery.attempts === 1) transition(group, delivery, 'take_back');
   else withdraw(group, delivery);
   if (duration_ms > 0 && hasLanes(now) && !takeExtraRun(group, delivery.id)) {
@@ -153,7 +155,7 @@ function nack({ group, settlement, now, reason, seed }: Request, index: number, 
   delivery.overruns = timed_out ? delivery.overruns + 1 : 0;
   group.failed(delivery, now.wall_ms, { location: reason, note: settlement.notes[index] ?? ResultNote.NONE });
   if (!is_hung && takeExtraRun(group, id)) {
-    // The worker would otherwise take a last attempt for a dead letter.
+    // This ending tells the worker that its nack has made no dead letter, even if the attempt was the last.
     group.leases.end(lease, NACK_OF_ABORTED);
     startExtraRun(group, delivery);
   } else if (dead || isExhausted(group, delivery)) {
@@ -260,7 +262,8 @@ function refundExpiry(group: LeaseGroup, delivery: Delivery, lease: number): boo
     withdraw(group, delivery, 'refund');
     return true;
   }
-  // A redrive or a workflow's step may have reset the attempts since, and that of the current lease must stay.
+  // The message has been leased again since. A redrive or a workflow's step may also have reset its attempts, so the
+  // one attempt that the current lease may have cost must stay.
   const current = Number(delivery.state === DeliveryState.IN_FLIGHT || delivery.is_expiry_counted);
   // A handler that has been told of its last attempt may act on that, so its failure must stay final.
   const is_final = delivery.lease !== 0 && (isExhausted(group, delivery) || group.isNextOverrunLast(delivery.id));

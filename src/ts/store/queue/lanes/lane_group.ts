@@ -2,27 +2,16 @@
  * The progress of one lease group through one partition, from feature level 3 on. The messages stay in the partition's
  * table, which all groups use, and a group knows them by their positions there.
  *
- * Normally a message enters the backlog when it becomes ready, gets a lease, and is acknowledged. These are all its
- * states in a group. The set that has its position tells which one applies. Only while the group is behind (see
- * below) can a replayed message be both taken and waiting.
+ * ../life_cycle.ts has the states of a message. This class keeps them as sets of positions:
  *
- * | State      | Set                 | Event                                              | Next state          |
- * |------------|---------------------|----------------------------------------------------|---------------------|
- * | (new)      |                     | It becomes ready (`enter`, `enterRun`).            | waiting             |
- * | waiting    | `waiting`           | It gets its first lease (`fill`).                  | taken               |
- * |            |                     | It expires, or is purged, aborted or cancelled.    | ended               |
- * | taken      | `taken`             | It is nacked or released, or its lease expires.    | taken, for a retry  |
- * |            |                     | It is acknowledged (`settle`, `acknowledgeRun`).   | ended               |
- * |            |                     | It expires, or is purged, aborted or cancelled.    | ended               |
- * |            |                     | It fails for the last time.                        | dead                |
- * |            |                     | A replay covers it (`rewind`), and ends its lease. | waiting             |
- * | dead       | none: it has a row  | It is redriven (`removeDeadLetter`).               | waiting, as a copy  |
- * |            | in the table `dead` | It is redriven while it blocks its key.            | taken, for a retry  |
- * |            |                     | It is dropped.                                     | ended               |
- * | ended      | none                | A replay covers it.                                | waiting             |
- * |            |                     | A replay covers it, and the group has a filter.    | unexamined          |
- * | unexamined | `filter.unexamined` | The replay compares it with the filter.            | waiting, or ended   |
+ * | Set                 | Messages                                                                                  |
+ * |---------------------|-------------------------------------------------------------------------------------------|
+ * | `waiting`           | The backlog, which waits for first leases.                                                |
+ * | `taken`             | The unsettled ones, whether they are in flight, in backoff or ready for a retry.          |
+ * | `filter.unexamined` | Those that a replay has yet to compare with the group's filter.                           |
+ * | None                | Those that have ended, and dead letters, which have a row in the table `dead`.            |
  *
+ * Only while the group is behind (see below) can a replayed message be in both of the first two.
  * A message that the filter skips never enters, and counts as ended. A replay covers a dead message like an ended one.
  * The object `filter` stays after the setting `kinds` is removed, and then accepts everything (kind_filter.ts).
  * An aborted message that is in flight keeps its lease, and stays taken until that ends (../aborts.ts).

@@ -107,7 +107,7 @@ export class Selection {
     const group = this.#group;
     const { state, previous, lane } = delivery;
     if (this.#taken.is_behind) return;
-    // This worker lets leases expire on purpose, as a backoff. Its expiries must not make the message a suspect.
+    // A worker that revives leases, such as one of SQS, lets them expire as its backoff. That must make no suspect.
     if (state === DeliveryState.IN_FLIGHT) delivery.expiries = 0;
     if (state !== DeliveryState.WAITING || (previous !== null && previous.state !== DeliveryState.IN_FLIGHT)) return;
     const tenant = group.scheduler.tenantOf(lane);

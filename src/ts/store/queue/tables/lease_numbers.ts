@@ -13,7 +13,7 @@ export const SUSPENDED = 6;
 export const EXPIRED = 7;
 /** The ending of a lease whose workflow has continued as new. From level 5. */
 export const CONTINUED = 8;
-/** The stored ending of a lease whose nack has ended its message as aborted. It counts as a nack. From level 5. */
+/** The stored ending of a lease whose nack has led to an abort, or to its undos. It counts as a nack. From level 5. */
 export const NACK_OF_ABORTED = 9;
 /** The bit of the encoded count that announces the number of skipped lease numbers. */
 const HAS_SKIPPED = 2 ** 31;
