@@ -1,6 +1,6 @@
 /**
  * The SQL function through which a row that the work of a claim sends inherits from the claimed message. The cluster never
- * learns which message has sent such a row, so this repeats the rule of store/features/forwarding/master/inheritance.ts.
+ * learns which message has sent such a row, so this repeats the rule of store/delivery/forwarding/inheritance.ts.
  */
 import { restoreEscapes } from './control_functions.js';
 

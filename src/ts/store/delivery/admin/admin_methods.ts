@@ -31,7 +31,6 @@ import type { RestoreHoldMethod } from '../../features/restores/master/hold_serv
 import type { RelayMethod } from '../../features/restores/master/relay_reports.js';
 import { removeDeadLetters } from '../../features/results/master/dead_letter_removal.js';
 import { messageNotFound } from '../../features/results/master/reports.js';
-import type { StatusMethod } from '../../features/results/master/status_methods.js';
 import type { ScheduleMethod } from '../../features/schedules/master/service.js';
 import type { TestingMethod } from '../../features/testing/master/methods.js';
 import { resetTime } from '../../features/time/master/reset_time.js';
@@ -48,6 +47,7 @@ import type { Handlers } from '../../host/handlers.js';
 import type { RecordReader } from '../../host/record_reader.js';
 import { remainingWork } from './remaining_work.js';
 import { cursorStats, holdStats, partitionStats } from './stats.js';
+import type { StatusMethod } from './status_methods.js';
 import { listTenants, purgeMatching } from './tenants.js';
 
 type AdminMethod = Exclude<

@@ -4,7 +4,7 @@ import { decode, encode, type QueueEntry } from '../../../../../src/ts/protocol/
 import { QueueError } from '../../../../../src/ts/protocol/queues/errors.js';
 import { SettleAction } from '../../../../../src/ts/protocol/queues/methods.js';
 import { blankEntry } from '../../../../../src/ts/store/cluster/catalog/master/directory.js';
-import { Forwarder } from '../../../../../src/ts/store/features/forwarding/master/forwarder.js';
+import { Forwarder } from '../../../../../src/ts/store/delivery/forwarding/forwarder.js';
 import { targetOf } from '../../../../../src/ts/store/host/context.js';
 import { RecordReader } from '../../../../../src/ts/store/host/record_reader.js';
 import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog/catalog_client.js';

@@ -1,7 +1,7 @@
 /** What the batches of dead letters and of notices contain, and where they go. */
 import test, { type ExecutionContext } from 'ava';
 import { decode } from '../../../../../src/ts/protocol/messages.js';
-import { Absence, firstRefs } from '../../../../../src/ts/store/features/forwarding/master/backlog.js';
+import { Absence, firstRefs } from '../../../../../src/ts/store/delivery/forwarding/backlog.js';
 import type { MessageRef } from '../../../../../src/ts/store/queue/tables/message_ref.js';
 import { message, receiptsOf } from '../../fixture.js';
 import { keyOfPartition } from '../../shared_store.js';

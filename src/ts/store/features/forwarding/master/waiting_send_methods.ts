@@ -23,6 +23,8 @@ import {
 import { checkMessage } from '../../../../protocol/queues/message.js';
 import { SettleAction } from '../../../../protocol/queues/methods.js';
 import { checkName } from '../../../../protocol/queues/settings.js';
+import { prepareFollowUps } from '../../../delivery/forwarding/follow_ups.js';
+import type { Forwarder } from '../../../delivery/forwarding/forwarder.js';
 import { admitInPartition } from '../../../host/changes/change_admission.js';
 import { countOf } from '../../../host/changes/records.js';
 import type { QueueContext } from '../../../host/context.js';
@@ -33,8 +35,6 @@ import type { MessageRef } from '../../../queue/tables/message_ref.js';
 import { followsRefusedAck, needsRefusalMark, sendsOfEachAck, takesLimitedSlot } from '../state/ack_with_sends.js';
 import type { TargetSends } from '../state/waiting_sends.js';
 import { waitingSendsOf } from '../state/waiting_sends.js';
-import { prepareFollowUps } from './follow_ups.js';
-import type { Forwarder } from './forwarder.js';
 
 /** The size of the largest valid message as a record, with room to spare. A larger record is not decoded. */
 const RECORD_BYTES_MAX = 1_200 * 1024;

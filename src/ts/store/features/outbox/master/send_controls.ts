@@ -17,12 +17,12 @@ import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.
 import { checkKey, SIGNAL_VALUE_BYTES_MAX } from '../../../../protocol/queues/limits.js';
 import { CONTROLS_MAX, Verdict } from '../../../../protocol/queues/verdicts.js';
 import { checkEntry } from '../../../../protocol/queues/workflows.js';
+import { findByDedupId } from '../../../delivery/admin/status_methods.js';
 import { hashOf, signalIdHash } from '../../../delivery/names.js';
 import type { QueueContext } from '../../../host/context.js';
 import type { RecordReader } from '../../../host/record_reader.js';
 import type { Partition } from '../../../queue/partition.js';
 import { outboxIdOf } from '../../identities/master/identities.js';
-import { findByDedupId } from '../../results/master/status_methods.js';
 import { statusesOf } from '../../results/state/status.js';
 import { endsWait } from '../../workflows/state/signals.js';
 import { durableSourcesOf, outboxIdsOf } from '../state/feature.js';

@@ -3,13 +3,13 @@ import type { EndMatchingRequest } from '../../../../protocol/messages.js';
 import { checkArgument } from '../../../../protocol/queues/errors.js';
 import { BATCH_BYTES_MAX, checkKey } from '../../../../protocol/queues/limits.js';
 import { kindOfRecord } from '../../../../protocol/queues/record_kind.js';
+import { firstRefs } from '../../../delivery/forwarding/backlog.js';
 import type { QueueContext } from '../../../host/context.js';
 import type { RecordReader } from '../../../host/record_reader.js';
 import { kindHash } from '../../../queue/digests.js';
 import type { LeaseGroup } from '../../../queue/lease_group.js';
 import type { Partition } from '../../../queue/partition.js';
 import type { MessageRef } from '../../../queue/tables/message_ref.js';
-import { firstRefs } from '../../forwarding/master/backlog.js';
 import { anyTenantFilter, messageFilter } from './message_filter.js';
 import type { TextFilter } from './search/text_filter.js';
 

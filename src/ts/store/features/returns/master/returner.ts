@@ -19,14 +19,14 @@ import { hasManyHeaders, pickFromRecords } from '../../../../protocol/queues/man
 import { forwardedCopy } from '../../../../protocol/queues/message.js';
 import { checkRenewable } from '../../../../protocol/queues/new_keys.js';
 import { previousOrigin } from '../../../../protocol/queues/origins.js';
+import { firstRefs } from '../../../delivery/forwarding/backlog.js';
+import type { Forwarder } from '../../../delivery/forwarding/forwarder.js';
 import { optionalHash } from '../../../delivery/names.js';
 import { dedupDigest, NO_CONFLICT_REASON, prepare, proposeSend } from '../../../delivery/send.js';
 import { workOf } from '../../../delivery/send_throttle.js';
 import type { QueueContext } from '../../../host/context.js';
 import type { StoredSend } from '../../../host/partitions/append.js';
 import type { Partition } from '../../../queue/partition.js';
-import { firstRefs } from '../../forwarding/master/backlog.js';
-import type { Forwarder } from '../../forwarding/master/forwarder.js';
 import { renewalFor } from '../../identities/master/new_keys.js';
 import { indexedIdOf } from '../../outbox/master/outbox_rows.js';
 import { checkFilters, findMatches, openLists, type Readers } from '../../results/master/matches.js';

@@ -1,10 +1,10 @@
 /** This folder holds a master's work for workflows (docs/internals/workflows.md). This file assembles its parts. */
 import { formatMessageId } from '../../../../protocol/queues/ids.js';
 import type { QueueConnection } from '../../../../store_client/queues/connection/connection.js';
+import type { BacklogTools } from '../../../delivery/forwarding/backlog.js';
 import type { QueueContext } from '../../../host/context.js';
 import type { Handlers } from '../../../host/handlers.js';
 import type { Partition } from '../../../queue/partition.js';
-import type { BacklogTools } from '../../forwarding/master/backlog.js';
 import { workflowsOf } from '../state/slot.js';
 import { ChildChecker } from './child_checker.js';
 import { checkChildren, listChildren, reportChildren } from './child_methods.js';

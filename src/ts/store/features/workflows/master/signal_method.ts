@@ -11,6 +11,7 @@ import { checkInteger } from '../../../../protocol/queues/errors.js';
 import { checkKey, SIGNAL_VALUE_BYTES_MAX } from '../../../../protocol/queues/limits.js';
 import { Verdict } from '../../../../protocol/queues/verdicts.js';
 import { checkEntry } from '../../../../protocol/queues/workflows.js';
+import { idOfRequest } from '../../../delivery/admin/status_methods.js';
 import { hashOf, signalIdHash } from '../../../delivery/names.js';
 import {
   admitInPartition,
@@ -23,7 +24,6 @@ import { countOf } from '../../../host/changes/records.js';
 import type { QueueContext } from '../../../host/context.js';
 import { checkNotReplaced } from '../../dedup/state/replacements.js';
 import { messageNotFound } from '../../results/master/reports.js';
-import { idOfRequest } from '../../results/master/status_methods.js';
 import { statusesOf } from '../../results/state/status.js';
 import { checkSignal, endsWait, LATE } from '../state/signals.js';
 import { workflowsOf } from '../state/slot.js';

@@ -23,13 +23,13 @@ import {
   SIGNAL_VALUE_BYTES_MAX,
 } from '../../../../protocol/queues/limits.js';
 import { AfterFailure, checkEntry, checkStepName, isWait, StepKind } from '../../../../protocol/queues/workflows.js';
+import { prepareFollowUps } from '../../../delivery/forwarding/follow_ups.js';
+import { withInheritance } from '../../../delivery/forwarding/inheritance.js';
 import { hashOf, hashOfStep, optionalHash, undoneHashOf } from '../../../delivery/names.js';
 import type { QueueContext } from '../../../host/context.js';
 import type { RecordReader } from '../../../host/record_reader.js';
 import type { LeaseGroup } from '../../../queue/lease_group.js';
 import type { MessageRef } from '../../../queue/tables/message_ref.js';
-import { prepareFollowUps } from '../../forwarding/master/follow_ups.js';
-import { withInheritance } from '../../forwarding/master/inheritance.js';
 import { checkWaitingSend } from '../../forwarding/master/waiting_send_methods.js';
 import { rootOf } from '../../identities/master/identities.js';
 import { renewalOf } from '../../identities/state/identities.js';

@@ -1,8 +1,8 @@
 /** What a follow-up or a child takes over from the message that sends it. */
-import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
-import { encode, type ForwardedMessage, type QueueMessage } from '../../../../protocol/messages.js';
-import { partitionAmong } from '../../../../store_client/queues/sending/partitioning.js';
-import { NO_REQUEST_FIELDS } from '../../../../store_client/queues/settling/ack_sends.js';
+import { hasFeature } from '../../../common/queue_api/feature_levels.js';
+import { encode, type ForwardedMessage, type QueueMessage } from '../../../protocol/messages.js';
+import { partitionAmong } from '../../../store_client/queues/sending/partitioning.js';
+import { NO_REQUEST_FIELDS } from '../../../store_client/queues/settling/ack_sends.js';
 
 /** The fields of a sender that its messages inherit. */
 export type Inherited = Pick<QueueMessage, 'tenant' | 'priority'>;

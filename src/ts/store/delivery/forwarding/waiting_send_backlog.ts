@@ -1,12 +1,12 @@
 /** Prepares the waiting sends of a partition for one of their targets. */
 
-import type { ForwardingTarget } from '../../../../protocol/messages.js';
-import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
-import { decodeRecords } from '../../../../protocol/queues/many_headers.js';
-import { targetOf } from '../../../host/context.js';
-import type { Partition } from '../../../queue/partition.js';
-import { workflowsOf } from '../../workflows/state/slot.js';
-import { waitingSendsOf } from '../state/waiting_sends.js';
+import type { ForwardingTarget } from '../../../protocol/messages.js';
+import { BATCH_MESSAGES_MAX } from '../../../protocol/queues/limits.js';
+import { decodeRecords } from '../../../protocol/queues/many_headers.js';
+import { waitingSendsOf } from '../../features/forwarding/state/waiting_sends.js';
+import { workflowsOf } from '../../features/workflows/state/slot.js';
+import { targetOf } from '../../host/context.js';
+import type { Partition } from '../../queue/partition.js';
 import { type Backlog, type BacklogKind, type BacklogTools, partitionKey } from './backlog.js';
 
 const WAITING_SENDS: BacklogKind = {

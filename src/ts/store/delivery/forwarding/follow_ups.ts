@@ -1,17 +1,17 @@
 /** Completes the messages that an ack or a `continueAsNew` sends, from the record of their sender. */
-import { type FollowUpPlace, followUpId, type Root } from '../../../../common/queue_api/identity.js';
-import { decode, type ForwardedMessage, type QueueTarget } from '../../../../protocol/messages.js';
-import { BATCH_BYTES_MAX } from '../../../../protocol/queues/limits.js';
-import { pickFromRecords } from '../../../../protocol/queues/many_headers.js';
-import { NO_REQUEST_FIELDS } from '../../../../store_client/queues/settling/ack_sends.js';
-import type { QueueContext } from '../../../host/context.js';
-import type { RecordReader } from '../../../host/record_reader.js';
-import type { LeaseGroup } from '../../../queue/lease_group.js';
-import type { Partition } from '../../../queue/partition.js';
-import type { MessageRef } from '../../../queue/tables/message_ref.js';
-import { contentOf, rootOf } from '../../identities/master/identities.js';
-import { renewalOf } from '../../identities/state/identities.js';
-import { workflowsOf } from '../../workflows/state/slot.js';
+import { type FollowUpPlace, followUpId, type Root } from '../../../common/queue_api/identity.js';
+import { decode, type ForwardedMessage, type QueueTarget } from '../../../protocol/messages.js';
+import { BATCH_BYTES_MAX } from '../../../protocol/queues/limits.js';
+import { pickFromRecords } from '../../../protocol/queues/many_headers.js';
+import { NO_REQUEST_FIELDS } from '../../../store_client/queues/settling/ack_sends.js';
+import { contentOf, rootOf } from '../../features/identities/master/identities.js';
+import { renewalOf } from '../../features/identities/state/identities.js';
+import { workflowsOf } from '../../features/workflows/state/slot.js';
+import type { QueueContext } from '../../host/context.js';
+import type { RecordReader } from '../../host/record_reader.js';
+import type { LeaseGroup } from '../../queue/lease_group.js';
+import type { Partition } from '../../queue/partition.js';
+import type { MessageRef } from '../../queue/tables/message_ref.js';
 import { firstRefs } from './backlog.js';
 import { type Inherited, withInheritance } from './inheritance.js';
 

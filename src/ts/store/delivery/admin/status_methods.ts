@@ -1,6 +1,6 @@
-import { cutText } from '../../../../common/text/error_text.js';
-import { formatDuration } from '../../../../common/time/duration.js';
-import { DELAY_MS_MAX } from '../../../../protocol/limits.js';
+import { cutText } from '../../../common/text/error_text.js';
+import { formatDuration } from '../../../common/time/duration.js';
+import { DELAY_MS_MAX } from '../../../protocol/limits.js';
 import type {
   AbortRequest,
   Init,
@@ -8,35 +8,42 @@ import type {
   MessagesResponse,
   QueueTarget,
   RescheduleRequest,
-} from '../../../../protocol/messages.js';
-import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
-import { BATCH_BYTES_MAX, checkKey, REASON_BYTES_MAX } from '../../../../protocol/queues/limits.js';
-import type { RpcCaller } from '../../../../rpc/server/connection.js';
-import { optionalHash } from '../../../delivery/names.js';
-import type { RateLimits } from '../../../delivery/rate_limits.js';
-import { reserveReply } from '../../../delivery/reply_room.js';
-import { dedupDigest } from '../../../delivery/send.js';
-import { hasRoomForDetails } from '../../../delivery/settlement.js';
-import { admitInPartition, recordingRefusal } from '../../../host/changes/change_admission.js';
-import { countOf } from '../../../host/changes/records.js';
-import type { QueueContext } from '../../../host/context.js';
-import type { Handlers } from '../../../host/handlers.js';
-import { idsWithDigest, keepsDedupIds } from '../../../host/partitions/append.js';
-import type { RecordReader } from '../../../host/record_reader.js';
-import type { Partition } from '../../../queue/partition.js';
-import { endMatching } from '../../aborts/master/end_matching.js';
-import { dedupIdsOf } from '../../dedup/state/dedup_ids.js';
-import { checkNotReplaced } from '../../dedup/state/replacements.js';
-import type { Forwarder } from '../../forwarding/master/forwarder.js';
-import { returnMessages } from '../../returns/master/returner.js';
-import { selectJournals } from '../../workflows/master/journal_reader.js';
-import { statusesOf } from '../state/status.js';
-import { listMessages } from './browse.js';
-import { recordRemoval } from './dead_letter_removal.js';
-import { removeMatchingDead } from './dead_letter_search.js';
-import { OutcomeWaits } from './outcome_waits.js';
-import { messageNotFound, type Report, Reporter, sizeOfReport, tagOf, textsOf } from './reports.js';
-import { Searches } from './search/searches.js';
+} from '../../../protocol/messages.js';
+import { checkArgument, checkInteger, QueueError } from '../../../protocol/queues/errors.js';
+import { BATCH_BYTES_MAX, checkKey, REASON_BYTES_MAX } from '../../../protocol/queues/limits.js';
+import type { RpcCaller } from '../../../rpc/server/connection.js';
+import { endMatching } from '../../features/aborts/master/end_matching.js';
+import { dedupIdsOf } from '../../features/dedup/state/dedup_ids.js';
+import { checkNotReplaced } from '../../features/dedup/state/replacements.js';
+import { listMessages } from '../../features/results/master/browse.js';
+import { recordRemoval } from '../../features/results/master/dead_letter_removal.js';
+import { removeMatchingDead } from '../../features/results/master/dead_letter_search.js';
+import { OutcomeWaits } from '../../features/results/master/outcome_waits.js';
+import {
+  messageNotFound,
+  type Report,
+  Reporter,
+  sizeOfReport,
+  tagOf,
+  textsOf,
+} from '../../features/results/master/reports.js';
+import { Searches } from '../../features/results/master/search/searches.js';
+import { statusesOf } from '../../features/results/state/status.js';
+import { returnMessages } from '../../features/returns/master/returner.js';
+import { selectJournals } from '../../features/workflows/master/journal_reader.js';
+import { admitInPartition, recordingRefusal } from '../../host/changes/change_admission.js';
+import { countOf } from '../../host/changes/records.js';
+import type { QueueContext } from '../../host/context.js';
+import type { Handlers } from '../../host/handlers.js';
+import { idsWithDigest, keepsDedupIds } from '../../host/partitions/append.js';
+import type { RecordReader } from '../../host/record_reader.js';
+import type { Partition } from '../../queue/partition.js';
+import type { Forwarder } from '../forwarding/forwarder.js';
+import { optionalHash } from '../names.js';
+import type { RateLimits } from '../rate_limits.js';
+import { reserveReply } from '../reply_room.js';
+import { dedupDigest } from '../send.js';
+import { hasRoomForDetails } from '../settlement.js';
 
 /** The RPC methods that show what has happened to messages, and that act on it. */
 export type StatusMethod =

@@ -1,11 +1,11 @@
-import type { QueueEntry } from '../../../../protocol/messages.js';
-import type { QueueErrorReason } from '../../../../protocol/queues/errors.js';
-import type { ArgumentsOf } from '../../../../protocol/queues/methods.js';
-import type { CommandTarget, QueueContext } from '../../../host/context.js';
-import type { RecordReader } from '../../../host/record_reader.js';
-import type { Partition } from '../../../queue/partition.js';
-import type { MessageRef } from '../../../queue/tables/message_ref.js';
-import type { MessageTable } from '../../../queue/tables/message_table.js';
+import type { QueueEntry } from '../../../protocol/messages.js';
+import type { QueueErrorReason } from '../../../protocol/queues/errors.js';
+import type { ArgumentsOf } from '../../../protocol/queues/methods.js';
+import type { CommandTarget, QueueContext } from '../../host/context.js';
+import type { RecordReader } from '../../host/record_reader.js';
+import type { Partition } from '../../queue/partition.js';
+import type { MessageRef } from '../../queue/tables/message_ref.js';
+import type { MessageTable } from '../../queue/tables/message_table.js';
 
 const ABSENCE_MS_MIN = 10_000;
 

@@ -5,13 +5,19 @@ import { messageIdFormatter } from '../../../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
 import { ResultNote } from '../../../../protocol/queues/methods.js';
 import { CHILD_OUTCOMES } from '../../../../protocol/queues/workflows.js';
+import {
+  Absence,
+  type Backlog,
+  type BacklogKind,
+  type BacklogTools,
+  partitionKey,
+} from '../../../delivery/forwarding/backlog.js';
 import { reasonOf } from '../../../delivery/settlement.js';
 import { targetOf } from '../../../host/context.js';
 import type { Partition } from '../../../queue/partition.js';
 import { LEASE_EXPIRED } from '../../results/master/reports.js';
-import { ChildFlag, type ChildSender, OUTCOME_BITS } from '../../workflows/state/children.js';
-import { workflowsOf } from '../../workflows/state/slot.js';
-import { Absence, type Backlog, type BacklogKind, type BacklogTools, partitionKey } from './backlog.js';
+import { ChildFlag, type ChildSender, OUTCOME_BITS } from '../state/children.js';
+import { workflowsOf } from '../state/slot.js';
 
 const NOTICES: BacklogKind = {
   first_batch_size: BATCH_MESSAGES_MAX,

@@ -1,24 +1,24 @@
 /** Prepares the dead letters of a lease group for their queue's `dead_letter_queue`. */
 
-import type { Init, QueueMessage } from '../../../../protocol/messages.js';
-import { QueueError } from '../../../../protocol/queues/errors.js';
-import { formatMessageId } from '../../../../protocol/queues/ids.js';
-import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
-import { decodeRecords } from '../../../../protocol/queues/many_headers.js';
-import { forwardedCopy } from '../../../../protocol/queues/message.js';
-import { earlierOrigins } from '../../../../protocol/queues/origins.js';
-import { partitionOfKey } from '../../../../store_client/queues/sending/partitioning.js';
-import { reasonOf } from '../../../delivery/settlement.js';
-import { targetOf } from '../../../host/context.js';
-import type { LeaseGroup } from '../../../queue/lease_group.js';
-import type { Partition } from '../../../queue/partition.js';
-import { isStaying, stayingCount } from '../../../queue/tables/staying_letters.js';
-import { dedupIdsOf } from '../../dedup/state/dedup_ids.js';
-import { workIdOfCopy } from '../../identities/master/identities.js';
-import { redrivesOf, renewalOf } from '../../identities/state/identities.js';
-import { readLastErrors } from '../../results/master/dead_letter_search.js';
-import { readNames } from '../../workflows/master/journal_reader.js';
-import { workflowsOf } from '../../workflows/state/slot.js';
+import type { Init, QueueMessage } from '../../../protocol/messages.js';
+import { QueueError } from '../../../protocol/queues/errors.js';
+import { formatMessageId } from '../../../protocol/queues/ids.js';
+import { BATCH_MESSAGES_MAX } from '../../../protocol/queues/limits.js';
+import { decodeRecords } from '../../../protocol/queues/many_headers.js';
+import { forwardedCopy } from '../../../protocol/queues/message.js';
+import { earlierOrigins } from '../../../protocol/queues/origins.js';
+import { partitionOfKey } from '../../../store_client/queues/sending/partitioning.js';
+import { dedupIdsOf } from '../../features/dedup/state/dedup_ids.js';
+import { workIdOfCopy } from '../../features/identities/master/identities.js';
+import { redrivesOf, renewalOf } from '../../features/identities/state/identities.js';
+import { readLastErrors } from '../../features/results/master/dead_letter_search.js';
+import { readNames } from '../../features/workflows/master/journal_reader.js';
+import { workflowsOf } from '../../features/workflows/state/slot.js';
+import { targetOf } from '../../host/context.js';
+import type { LeaseGroup } from '../../queue/lease_group.js';
+import type { Partition } from '../../queue/partition.js';
+import { isStaying, stayingCount } from '../../queue/tables/staying_letters.js';
+import { reasonOf } from '../settlement.js';
 import type { Backlog, BacklogKind, BacklogTools } from './backlog.js';
 
 const DEAD_LETTERS: BacklogKind = {

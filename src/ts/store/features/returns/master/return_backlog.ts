@@ -3,10 +3,15 @@
 import type { QueueEntry, QueueMessage } from '../../../../protocol/messages.js';
 import { parseMessageId } from '../../../../protocol/queues/ids.js';
 import { decodeRecords } from '../../../../protocol/queues/many_headers.js';
+import {
+  type Backlog,
+  type BacklogKind,
+  type BacklogTools,
+  partitionKey,
+} from '../../../delivery/forwarding/backlog.js';
 import { targetOf } from '../../../host/context.js';
 import type { Partition } from '../../../queue/partition.js';
-import { returningOf } from '../../returns/state/returning.js';
-import { type Backlog, type BacklogKind, type BacklogTools, partitionKey } from './backlog.js';
+import { returningOf } from '../state/returning.js';
 
 const RETURNS: Pick<BacklogKind, 'warning' | 'routine_reasons'> = {
   warning: 'cannot return messages from a dead_letter_queue; will retry',
