@@ -251,8 +251,8 @@ test('the core of the queue imports only itself and the shared code of the store
   );
 });
 
-test('the replicated states of features import each other without a cycle, even through types', (t) => {
-  const featureOf = (path: string): string => /^store\/features\/(\w+)\/state\//.exec(path)?.[1] ?? '';
+test('features import each other without a cycle, even through types', (t) => {
+  const featureOf = (path: string): string => /^store\/features\/(\w+)\//.exec(path)?.[1] ?? '';
   const imports = STORE_IMPORTS.map((each) => ({ ...each, from: featureOf(each.from), to: featureOf(each.to) }));
   const between = imports.filter(({ from, to }) => from !== '' && to !== '' && from !== to);
   t.true(between.length > 20, 'the imports were found');

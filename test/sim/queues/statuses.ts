@@ -1,8 +1,9 @@
 /** The program that reads the status of messages, and the rules that compare each status with the history. */
+
+import { LEASE_EXPIRED } from '../../../src/ts/common/text/error_text.js';
 import type { MessageDetails } from '../../../src/ts/protocol/messages.js';
 import { hasReason } from '../../../src/ts/protocol/queues/errors.js';
 import { ResultNote } from '../../../src/ts/protocol/queues/methods.js';
-import { LEASE_EXPIRED } from '../../../src/ts/store/features/results/master/reports.js';
 import type { Client } from './clients.js';
 import { type Delivery, type History, NEVER, type Stored } from './history.js';
 import { groupBy, liveUntil } from './lease_rules.js';

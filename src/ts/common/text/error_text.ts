@@ -3,6 +3,9 @@
 /** The error of a nack that names none. */
 export const NO_REASON = 'the worker rejected the message';
 
+/** The error of an attempt that has no stored one. */
+export const LEASE_EXPIRED = 'the lease expired';
+
 /** The error of a message that was aborted after a restore, although the lost cluster may have run it. */
 export const HISTORY_LOST =
   'history_lost: the message was aborted, but may have run before the restore: check its effects, then drop it';

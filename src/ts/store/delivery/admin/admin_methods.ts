@@ -30,7 +30,6 @@ import { planReplay, purgeIdOf, replayGroup } from '../../features/replays/maste
 import type { RestoreHoldMethod } from '../../features/restores/master/hold_service.js';
 import type { RelayMethod } from '../../features/restores/master/relay_reports.js';
 import { removeDeadLetters } from '../../features/results/master/dead_letter_removal.js';
-import { messageNotFound } from '../../features/results/master/reports.js';
 import type { ScheduleMethod } from '../../features/schedules/master/service.js';
 import type { TestingMethod } from '../../features/testing/master/methods.js';
 import { resetTime } from '../../features/time/master/reset_time.js';
@@ -45,6 +44,7 @@ import { countOf } from '../../host/changes/records.js';
 import type { QueueContext } from '../../host/context.js';
 import type { Handlers } from '../../host/handlers.js';
 import type { RecordReader } from '../../host/record_reader.js';
+import { messageNotFound } from '../find_message.js';
 import { remainingWork } from './remaining_work.js';
 import { cursorStats, holdStats, partitionStats } from './stats.js';
 import type { StatusMethod } from './status_methods.js';

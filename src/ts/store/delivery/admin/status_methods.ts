@@ -4,45 +4,34 @@ import { DELAY_MS_MAX } from '../../../protocol/limits.js';
 import type {
   AbortRequest,
   Init,
-  MessageRequest,
   MessagesResponse,
   QueueTarget,
   RescheduleRequest,
 } from '../../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../../protocol/queues/errors.js';
-import { BATCH_BYTES_MAX, checkKey, REASON_BYTES_MAX } from '../../../protocol/queues/limits.js';
+import { BATCH_BYTES_MAX, REASON_BYTES_MAX } from '../../../protocol/queues/limits.js';
 import type { RpcCaller } from '../../../rpc/server/connection.js';
 import { endMatching } from '../../features/aborts/master/end_matching.js';
-import { dedupIdsOf } from '../../features/dedup/state/dedup_ids.js';
 import { checkNotReplaced } from '../../features/dedup/state/replacements.js';
 import { listMessages } from '../../features/results/master/browse.js';
 import { recordRemoval } from '../../features/results/master/dead_letter_removal.js';
 import { removeMatchingDead } from '../../features/results/master/dead_letter_search.js';
 import { OutcomeWaits } from '../../features/results/master/outcome_waits.js';
-import {
-  messageNotFound,
-  type Report,
-  Reporter,
-  sizeOfReport,
-  tagOf,
-  textsOf,
-} from '../../features/results/master/reports.js';
+import { type Report, Reporter, sizeOfReport, tagOf, textsOf } from '../../features/results/master/reports.js';
 import { Searches } from '../../features/results/master/search/searches.js';
-import { statusesOf } from '../../features/results/state/status.js';
 import { returnMessages } from '../../features/returns/master/returner.js';
 import { selectJournals } from '../../features/workflows/master/journal_reader.js';
 import { admitInPartition, recordingRefusal } from '../../host/changes/change_admission.js';
 import { countOf } from '../../host/changes/records.js';
 import type { QueueContext } from '../../host/context.js';
 import type { Handlers } from '../../host/handlers.js';
-import { idsWithDigest, keepsDedupIds } from '../../host/partitions/append.js';
 import type { RecordReader } from '../../host/record_reader.js';
 import type { Partition } from '../../queue/partition.js';
+import { idOfRequest, messageNotFound } from '../find_message.js';
 import type { Forwarder } from '../forwarding/forwarder.js';
 import { optionalHash } from '../names.js';
 import type { RateLimits } from '../rate_limits.js';
 import { reserveReply } from '../reply_room.js';
-import { dedupDigest } from '../send.js';
 import { hasRoomForDetails } from '../settlement.js';
 
 /** The RPC methods that show what has happened to messages, and that act on it. */
@@ -218,39 +207,4 @@ export class StatusMethods {
     checkNotReplaced(partition, id, group_id);
     if (this.#reporter.reportAll(partition, id).length === 0) throw messageNotFound(partition);
   }
-}
-
-/** The id of the message that a request names. Throws QueueError. */
-export function idOfRequest(
-  context: QueueContext,
-  target: QueueTarget,
-  request: Pick<MessageRequest, 'id' | 'dedup_id' | 'key' | 'tenant'>,
-): number {
-  if (request.dedup_id === '') return request.id;
-  const id = findByDedupId(context, target, request);
-  if (id !== undefined) return id;
-  const { settings, queue } = context.partition(target);
-  const scope = request.tenant === '' ? 'without a tenant' : 'of this tenant';
-  const problem = `queue "${queue.name}" knows no message ${scope} that has this dedup_id`;
-  const expiry = keepsDedupIds(settings) ? '' : `, or use its id if it is older than ${settings.dedup_window_ms} ms`;
-  throw new QueueError('message_not_found', `${problem}: give the key and tenant with which it was sent${expiry}`);
-}
-
-/** The id of the message with a `dedup_id` that will still run, or else of the last one. Throws QueueError. */
-export function findByDedupId(
-  context: QueueContext,
-  target: QueueTarget,
-  request: Pick<MessageRequest, 'dedup_id' | 'key' | 'tenant'>,
-): number | undefined {
-  for (const field of ['dedup_id', 'key', 'tenant'] as const) checkKey(field, request[field]);
-  const partition = context.partition(target);
-  const now = context.now(context.paxosGroupOf(target));
-  const digest = dedupDigest(partition, request);
-  const ids = idsWithDigest(partition, digest, now.wall_ms);
-  return (
-    ids.find((each) => partition.willRun(each)) ??
-    ids.find((each) => statusesOf(partition, each, now).length > 0) ??
-    dedupIdsOf(partition)?.earlier.findLast(digest) ??
-    ids[0]
-  );
 }

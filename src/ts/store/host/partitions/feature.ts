@@ -34,7 +34,8 @@ export interface PartitionResults extends CommandResults {
   readonly move: null;
 }
 
-interface UsedStates {
+/** The states of other features that the command uses. */
+export interface UsedStates {
   readonly changes: ChangeRecords;
   readonly counter_floor: CounterFloor;
   readonly last_restore: LastRestore;

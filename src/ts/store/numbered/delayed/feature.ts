@@ -22,7 +22,8 @@ export interface DelayResult {
   readonly is_forgotten?: true;
 }
 
-interface UsedStates {
+/** The states of other features that the command uses. */
+export interface UsedStates {
   readonly sequences: GroupSequences;
 }
 

@@ -9,7 +9,8 @@ import type { GroupAudits } from '../reconciliation/audits.js';
 import { REPLAY_FORMAT, type ReplayCommand } from './command.js';
 import { GroupReplays } from './state.js';
 
-interface UsedStates {
+/** The states of other features that the command uses. */
+export interface UsedStates {
   readonly audits: GroupAudits;
   readonly progress: GroupProgress;
 }

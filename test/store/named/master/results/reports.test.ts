@@ -1,6 +1,6 @@
 /** What a master adds to the status of a message. */
 import test from 'ava';
-import { LEASE_EXPIRED } from '../../../../../src/ts/store/features/results/master/reports.js';
+import { LEASE_EXPIRED } from '../../../../../src/ts/common/text/error_text.js';
 import { like } from '../../../../support/like.js';
 import { message, receiptsOf } from '../../fixture.js';
 import { startJobs } from './fixture.js';

@@ -1,6 +1,6 @@
 /** When a master frees the journals of the messages that have moved to a dead-letter queue. */
 import test, { type ExecutionContext } from 'ava';
-import { oldestTimes } from '../../../../../src/ts/store/features/workflows/master/journal_releaser.js';
+import { oldestTimes } from '../../../../../src/ts/store/delivery/oldest_times.js';
 import { workflowsOf } from '../../../../../src/ts/store/features/workflows/state/slot.js';
 import { Jobs } from '../../replicated/leases/jobs.js';
 import { HOUR_MS, startWorkflows } from '../../workflows/fixture.js';

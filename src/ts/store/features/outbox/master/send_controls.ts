@@ -17,7 +17,7 @@ import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.
 import { checkKey, SIGNAL_VALUE_BYTES_MAX } from '../../../../protocol/queues/limits.js';
 import { CONTROLS_MAX, Verdict } from '../../../../protocol/queues/verdicts.js';
 import { checkEntry } from '../../../../protocol/queues/workflows.js';
-import { findByDedupId } from '../../../delivery/admin/status_methods.js';
+import { findByDedupId } from '../../../delivery/find_message.js';
 import { hashOf, signalIdHash } from '../../../delivery/names.js';
 import type { QueueContext } from '../../../host/context.js';
 import type { RecordReader } from '../../../host/record_reader.js';

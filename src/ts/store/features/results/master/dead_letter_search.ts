@@ -1,5 +1,5 @@
 /** Finds, redrives and drops the dead letters that match a filter. */
-import { HISTORY_LOST, withoutStack } from '../../../../common/text/error_text.js';
+import { HISTORY_LOST, LEASE_EXPIRED, withoutStack } from '../../../../common/text/error_text.js';
 import type { Init, MatchingDeadRequest, QueueTarget, ScanResponse } from '../../../../protocol/messages.js';
 import { checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import { checkBatch } from '../../../../protocol/queues/limits.js';
@@ -12,7 +12,6 @@ import type { MessageRef } from '../../../queue/tables/message_ref.js';
 import { ownRenewalFor } from '../../identities/master/new_keys.js';
 import { skips } from '../../replays/state/dead_letters.js';
 import { checkFilters, findMatches, type Readers } from './matches.js';
-import { LEASE_EXPIRED } from './reports.js';
 import { type Selection, takeStep } from './scan.js';
 
 /** The positions to search, and what to look for. */

@@ -2,9 +2,10 @@ import type { QueueTarget } from '../../../../protocol/messages.js';
 import { checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import { RECEIVE_WAIT_MS_MAX } from '../../../../protocol/queues/limits.js';
 import type { RpcCaller } from '../../../../rpc/server/connection.js';
+import { messageNotFound } from '../../../delivery/find_message.js';
 import type { QueueContext } from '../../../host/context.js';
 import type { LaneGroup } from '../../../queue/lanes/lane_group.js';
-import { messageNotFound, type Report, type Reporter, tagOf } from './reports.js';
+import { type Report, type Reporter, tagOf } from './reports.js';
 
 /**
  * A message stays watched this long after its last caller has left. A caller that waits in several requests therefore

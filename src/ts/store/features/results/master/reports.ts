@@ -3,7 +3,7 @@
  * changes that an operator makes because of them. This file turns a status into the element of a reply.
  */
 import { hash } from 'node:crypto';
-import { HISTORY_LOST } from '../../../../common/text/error_text.js';
+import { HISTORY_LOST, LEASE_EXPIRED } from '../../../../common/text/error_text.js';
 import {
   type ChildCounts,
   decode,
@@ -15,7 +15,6 @@ import {
   type StoredMessage,
   type UndoStatus,
 } from '../../../../protocol/messages.js';
-import { QueueError } from '../../../../protocol/queues/errors.js';
 import type { RateLimits } from '../../../delivery/rate_limits.js';
 import { reasonOf } from '../../../delivery/settlement.js';
 import type { QueueContext } from '../../../host/context.js';
@@ -28,9 +27,6 @@ import { workflowsOf } from '../../workflows/state/slot.js';
 import { versionOf } from '../../workflows/state/versions.js';
 import { type MessageStatus, statusesOf } from '../state/status.js';
 import { withoutContent } from './without_content.js';
-
-/** The error of an attempt that has no stored one. */
-export const LEASE_EXPIRED = 'the lease expired';
 
 const TAG_LENGTH = 16;
 
@@ -188,9 +184,4 @@ export function sizeOfReport(report: Report): number {
 /** What a report adds to the size at which a page ends. */
 export function sizeInPage(report: Report, { without_content }: ListMessagesRequest): number {
   return without_content ? 0 : sizeOfReport(report);
-}
-
-/** The error for an id that a partition does not have. */
-export function messageNotFound({ queue }: Partition): QueueError {
-  return new QueueError('message_not_found', `queue "${queue.name}" does not have this message, or no longer has it`);
 }

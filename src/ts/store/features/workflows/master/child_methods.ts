@@ -21,11 +21,10 @@ import {
 } from '../../../../protocol/queues/limits.js';
 import { ResultNote } from '../../../../protocol/queues/methods.js';
 import { ChildState, hasOutcome } from '../../../../protocol/queues/workflows.js';
+import { checkHasMessage } from '../../../delivery/find_message.js';
 import { optionalHash } from '../../../delivery/names.js';
 import type { QueueContext } from '../../../host/context.js';
 import type { RecordReader } from '../../../host/record_reader.js';
-import { messageNotFound } from '../../results/master/reports.js';
-import { statusesOf } from '../../results/state/status.js';
 import type { ChildRow } from '../state/journal_rows.js';
 import { workflowsOf } from '../state/slot.js';
 import type { Part } from '../state/spawned.js';
@@ -137,8 +136,8 @@ export async function listChildren(
   const workflows = workflowsOf(group);
   const journal = workflows?.journals.get(group, id);
   if (workflows === null || journal === undefined) {
-    if (statusesOf(partition, id, context.now(context.paxosGroupOf(target))).length > 0) return {};
-    throw messageNotFound(partition);
+    checkHasMessage(partition, id, context.now(context.paxosGroupOf(target)));
+    return {};
   }
   const { journals, spawned } = workflows;
   const { children, spawns } = journals.sections;

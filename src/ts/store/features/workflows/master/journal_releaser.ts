@@ -4,10 +4,10 @@ import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
 import { settingsOf } from '../../../../protocol/queues/settings.js';
 import type { QueueConnection } from '../../../../store_client/queues/connection/connection.js';
 import { Absence, type BacklogTools } from '../../../delivery/forwarding/backlog.js';
+import { EMPTY, type OldestTimes } from '../../../delivery/oldest_times.js';
 import { targetOf } from '../../../host/context.js';
 import { BackgroundTasks } from '../../../host/upkeep/background.js';
 import type { Partition } from '../../../queue/partition.js';
-import { returningOf } from '../../returns/state/returning.js';
 import { workflowsOf } from '../state/slot.js';
 import type { Workflows } from '../state/state.js';
 
@@ -16,11 +16,6 @@ const CHECK_INTERVAL_MS = 10 * 60_000;
 const CHILD_CHECK_INTERVAL_MS = 10_000;
 /** A journal stays this much longer, because the clocks of two stores may differ. */
 const MARGIN_MS = 60 * 60_000;
-/** The oldest time of a partition without messages. */
-const EMPTY = Number.MAX_SAFE_INTEGER;
-
-/** When the oldest message of a partition arrived, with and without its history. */
-type OldestTimes = Readonly<Record<'count' | 'oldest_unfinished_ms', number>>;
 
 /**
  * A journal stays in its partition while its message is in the dead-letter queue. This class lets go of the journals
@@ -115,16 +110,4 @@ export class JournalReleaser {
     }
     return oldest_ms;
   }
-}
-
-/** The reply to GetOldestTime. The times are 0 if they are unknown, because some message has a newer time. */
-export function oldestTimes(partition: Partition): OldestTimes {
-  const { messages, shared, groups } = partition;
-  const returning = returningOf(partition).refs;
-  const has_dead = [...groups.values()].some(({ dead }) => dead.count > 0);
-  if (has_dead || returning.count > 0) return { count: 0, oldest_unfinished_ms: 0 };
-  const count = shared?.redriven.count ? 0 : (messages.first?.time_ms ?? EMPTY);
-  if (groups.size === 0) return { count, oldest_unfinished_ms: count };
-  const oldest_ms = Math.min(EMPTY, ...Array.from(groups.values(), (group) => group.oldest_ms));
-  return { count, oldest_unfinished_ms: count === 0 && oldest_ms !== EMPTY ? 0 : oldest_ms };
 }

@@ -1,4 +1,6 @@
 /** Prepares the outcomes of a partition's children for the partition of their parents. */
+
+import { LEASE_EXPIRED } from '../../../../common/text/error_text.js';
 import type { ChildOutcome, Init } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { messageIdFormatter } from '../../../../protocol/queues/ids.js';
@@ -15,7 +17,6 @@ import {
 import { reasonOf } from '../../../delivery/settlement.js';
 import { targetOf } from '../../../host/context.js';
 import type { Partition } from '../../../queue/partition.js';
-import { LEASE_EXPIRED } from '../../results/master/reports.js';
 import { ChildFlag, type ChildSender, OUTCOME_BITS } from '../state/children.js';
 import { workflowsOf } from '../state/slot.js';
 

@@ -2,6 +2,7 @@
 import { formatMessageId } from '../../../../protocol/queues/ids.js';
 import type { QueueConnection } from '../../../../store_client/queues/connection/connection.js';
 import type { BacklogTools } from '../../../delivery/forwarding/backlog.js';
+import { oldestTimes } from '../../../delivery/oldest_times.js';
 import type { QueueContext } from '../../../host/context.js';
 import type { Handlers } from '../../../host/handlers.js';
 import type { Partition } from '../../../queue/partition.js';
@@ -9,7 +10,7 @@ import { workflowsOf } from '../state/slot.js';
 import { ChildChecker } from './child_checker.js';
 import { checkChildren, listChildren, reportChildren } from './child_methods.js';
 import { reportSteps } from './current_steps.js';
-import { JournalReleaser, oldestTimes } from './journal_releaser.js';
+import { JournalReleaser } from './journal_releaser.js';
 import { signalMessage } from './signal_method.js';
 import { SignalWaits } from './signal_waits.js';
 import { continueAsNew, failStep, recordStep } from './step_methods.js';

@@ -11,7 +11,7 @@ import { checkInteger } from '../../../../protocol/queues/errors.js';
 import { checkKey, SIGNAL_VALUE_BYTES_MAX } from '../../../../protocol/queues/limits.js';
 import { Verdict } from '../../../../protocol/queues/verdicts.js';
 import { checkEntry } from '../../../../protocol/queues/workflows.js';
-import { idOfRequest } from '../../../delivery/admin/status_methods.js';
+import { checkHasMessage, idOfRequest } from '../../../delivery/find_message.js';
 import { hashOf, signalIdHash } from '../../../delivery/names.js';
 import {
   admitInPartition,
@@ -23,8 +23,6 @@ import {
 import { countOf } from '../../../host/changes/records.js';
 import type { QueueContext } from '../../../host/context.js';
 import { checkNotReplaced } from '../../dedup/state/replacements.js';
-import { messageNotFound } from '../../results/master/reports.js';
-import { statusesOf } from '../../results/state/status.js';
 import { checkSignal, endsWait, LATE } from '../state/signals.js';
 import { workflowsOf } from '../state/slot.js';
 import { momentOf } from './step_methods.js';
@@ -49,7 +47,7 @@ export async function signalMessage(
   const signal = (): Promise<number> => {
     const id = idOfRequest(context, target, request);
     checkInteger('id', id, 1);
-    if (statusesOf(partition, id, context.now(paxos_group)).length === 0) throw messageNotFound(partition);
+    checkHasMessage(partition, id, context.now(paxos_group));
     checkNotReplaced(partition, id);
     const id_hash = signalIdHash(name, signal_id);
     const names = { id, name_hash: hashOf(name), id_hash };
