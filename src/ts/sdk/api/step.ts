@@ -1,6 +1,6 @@
 /**
  * This folder holds workflows: handlers that record their progress in their message's journal. This file has the public
- * types of `message.step`, `step_calls.ts` implements its methods, and `execution.ts` decides when they run.
+ * types of `message.step`, `step_calls.ts` implements its methods, and `scheduler.ts` decides when they run.
  * docs/internals/workflows.md has the states and events.
  */
 

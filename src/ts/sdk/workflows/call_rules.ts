@@ -121,11 +121,15 @@ export class CallRules {
     const unawaited = this.#failures.unawaited().find((each) => !isKept(each));
     const failure = unawaited ?? this.#failures.since(wait.earlier_failures).find(({ is_final }) => !is_final);
     if (failure === undefined) return undefined;
-    this.#refused.add(wait);
     if (failure === unawaited || isMistake(failure.error)) return failure;
     const { call, error } = failure;
     const problem = `step "${wait.name}" cannot wait beside the failed step "${call.name}" (${errorMessage(error)})`;
     return { error: argumentError(`${problem}: give that step the option retry, or catch errors inside it`, error) };
+  }
+
+  /** Notes that a call gets the error of another one. */
+  noteRefused(call: Call): void {
+    this.#refused.add(call);
   }
 
   /** Whether the error of a call is that of another one, so that it must not be recorded. */
@@ -197,7 +201,7 @@ export class CallRules {
       .since(earlier.earlier_failures)
       .some((each) => each.call === earlier && !each.is_final);
     if (!may_pass) return mistake(`${problem}: in a loop, add the index to the name`);
-    this.#refused.add(call);
+    this.noteRefused(call);
     return argumentError(`${problem}: to try a step again, give it the option retry`);
   }
 }

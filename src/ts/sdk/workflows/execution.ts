@@ -1,4 +1,7 @@
-/** One run of a workflow's handler: it admits calls, hands over their outcomes one at a time, and ends the lease when idle. */
+/**
+ * One run of a workflow's handler. It carries out the handler's calls, reports each event to the state machine in
+ * `scheduler.ts`, and makes the requests that the machine decides on.
+ */
 import { isFull, isNonRetryable, PhxQueueError } from '../base/errors.js';
 import { ConditionVariable, endOfTurn, oncePerTurn } from '../base/waiting.js';
 import type { Lease } from '../leases/lease.js';
@@ -9,18 +12,18 @@ import { CallRules } from './call_rules.js';
 import {
   type ErrorSummary,
   fromRecord,
-  isAbortError,
   isMistake,
   isRefusedSpawn,
   type NextCall,
   noteRefusedSpawn,
   StepFailedError,
 } from './errors.js';
-import { FailureLog, isFinal, isKept } from './failure_log.js';
+import { FailureLog, isFinal } from './failure_log.js';
 import { type Entry, type EntryJson, Journal } from './journal.js';
 import { checkNotSettled, isOutcome, JournalWriter, type Route, type WriteReply } from './journal_writer.js';
 import { OutcomeOrder } from './outcome_order.js';
 import { ReactionTimer } from './reaction_timer.js';
+import { type Decision, type Restart, Scheduler } from './scheduler.js';
 import type { StepSource } from './source.js';
 import { StepStarts } from './step_starts.js';
 import { Stop } from './stop.js';
@@ -38,15 +41,7 @@ export interface ExecutionHooks {
   beforeAction(call: Call): Promise<void> | undefined;
 }
 
-/** A call of `continueAsNew`, with the JSON text of its value. */
-interface Restart {
-  readonly call: Call;
-  readonly value: string | undefined;
-  /** Each further call shares the outcome of the first. */
-  readonly rejecters: ((error: unknown) => void)[];
-}
-
-/** Schedules the steps of one delivery. Its methods for the worker have their comments in `WorkflowRun`. */
+/** Runs the steps of one delivery. Its methods for the worker have their comments in `WorkflowRun`. */
 export class Execution {
   readonly source: StepSource;
   readonly journal: Journal;
@@ -61,26 +56,13 @@ export class Execution {
   readonly #branches: BranchGuard;
   readonly #starts: StepStarts;
   readonly #reaction: ReactionTimer;
-  readonly #waits = new Waits();
+  readonly #scheduler: Scheduler;
+  readonly #waits = new Waits((call) => this.#scheduler.move(call, 'wake'));
   readonly #changes = new ConditionVariable();
   readonly #schedule = oncePerTurn(() => this.#takeTurn());
   readonly #delivered_entries: number;
-  /** The calls that have no outcome yet, including the pending ones. */
-  readonly #open = new Set<Call>();
-  /** Set while `continueAsNew` waits for the run to become idle, and for the server. */
-  #restart: Restart | undefined;
-  /** Whether a request that may end the lease is in progress. */
-  #is_leaving = false;
   /** The last of the spawns in progress. They run one after another, so that every attempt gives the same indexes. */
   #last_spawn: Promise<unknown> | undefined;
-  /** The number of requests in progress that read for the handler. */
-  #reads = 0;
-  /** The number of values that the handler has got before its end. */
-  #values = 0;
-  /** How the handler has ended, and the number of failures by then. */
-  #ending: { readonly has_thrown: boolean; readonly failures: number } | undefined;
-  /** Set once the handler has ended, and nothing that it has left behind runs any more. */
-  #is_finished = false;
   /** The call whose action was running when the handler's time last ran out. */
   #overdue_call: Call | undefined;
 
@@ -102,6 +84,15 @@ export class Execution {
     this.#branches = new BranchGuard(journal, this.writer, step_clock);
     this.stop = new Stop(source, lease, () => this.#recordFailures());
     this.#reaction = new ReactionTimer(step_clock, this.#schedule);
+    this.#scheduler = new Scheduler({
+      stop: this.stop,
+      waits: this.#waits,
+      failures: this.#failures,
+      rules: this.#rules,
+      writer: this.writer,
+      reaction: this.#reaction,
+      hooks,
+    });
   }
 
   /** The message's attempt, which a new entry resets. */
@@ -116,21 +107,11 @@ export class Execution {
 
   /** Whether just one call has no outcome yet. */
   get has_one_call(): boolean {
-    return this.#open.size === 1;
+    return this.#scheduler.open_count === 1;
   }
 
   get #is_last_attempt(): boolean {
     return this.#lease.is_last_attempt && this.#lease.json.attempt === this.attempt;
-  }
-
-  /** Whether the handler has ended or called `continueAsNew`, so that only the steps that it has left behind remain. */
-  get #is_ending(): boolean {
-    return this.#ending !== undefined || this.#restart !== undefined;
-  }
-
-  /** The call that no action may pass unless the handler awaits it. */
-  get #barrier(): { readonly call: Call } | undefined {
-    return this.#waits.wait ?? (this.#ending === undefined ? this.#restart : undefined);
   }
 
   /** The error with which the lease was lost or given up. The timeout of the last attempt is a failure instead. */
@@ -141,7 +122,7 @@ export class Execution {
 
   /** Starts a call, and returns the promise that the handler gets. `read` converts its value, whether new or recorded. */
   start<Value>(name: string, kind: CallKind, perform: Perform, read: (text?: string) => Value): Promise<Value> {
-    const earlier = { failures: this.#failures.count, values: this.#values };
+    const earlier = { failures: this.#failures.count, values: this.#scheduler.values };
     const call = new StepCall<Value>(name, kind, this.actions.current, earlier);
     if (call.parent === undefined) this.#reaction.cancel();
     this.#branches.noteCall(name);
@@ -151,8 +132,9 @@ export class Execution {
 
   /** Calls `work` once an action of the call may start, at once if possible. */
   begin<Value>(call: Call, work: (action: Action) => Promise<Value>): Promise<Value> {
-    const awaited = this.#failures.recordingIn(call.parent) ?? this.#barrier ?? this.#branches.findBefore(call);
-    if (awaited !== undefined || this.#is_leaving) return this.#beginLater(call, work);
+    const awaited =
+      this.#failures.recordingIn(call.parent) ?? this.#scheduler.barrier ?? this.#branches.findBefore(call);
+    if (awaited !== undefined || this.#scheduler.state === 'leaving') return this.#beginLater(call, work);
     try {
       return this.#startAction(call, work);
     } catch (error) {
@@ -174,29 +156,30 @@ export class Execution {
   wait(call: Call, fields: WaitFields): Promise<EntryJson> {
     this.#rules.checkWait(call, this.#waits.wait?.call);
     if (this.stop.error !== undefined) throw this.stop.error;
-    if (this.#is_ending) this.#rules.noteSkipped(call);
+    if (this.#scheduler.is_ending) this.#rules.noteSkipped(call);
+    this.#scheduler.move(call, 'wait');
     return this.#waits.untilFinished(call, fields);
   }
 
   /** Resolves to the entry of an `invoke` whose child is stored. */
   awaitChild(call: Call): Promise<EntryJson> {
     this.#schedule();
+    this.#scheduler.move(call, 'wait');
     return this.#waits.untilFinished(call);
   }
 
   /** Resolves once the backoff after a step's failed attempt is over. */
   backOff(call: Call, attempt: number, delay_ms: number): Promise<void> {
     this.#schedule();
+    this.#scheduler.move(call, 'wait');
     return this.#waits.untilDue(call, attempt, delay_ms);
   }
 
   /** Ends the run like a return, but with a new journal in place of the ack. The promise rejects only if that fails. */
   continueAsNew(call: Call, value: string | undefined): Promise<never> {
     if (this.stop.error !== undefined) throw this.stop.error;
-    this.#open.delete(call);
+    const { rejecters } = this.#scheduler.beginRestart(call, value);
     this.#skipWait();
-    this.#restart ??= { call, value, rejecters: [] };
-    const { rejecters } = this.#restart;
     return new Promise((_, reject) => rejecters.push(reject));
   }
 
@@ -207,9 +190,15 @@ export class Execution {
     });
   }
 
+  /** Like `write`, for the value or the failed attempt of a call's action. */
+  record(call: Call, route: Route, fields: object): Promise<WriteReply> {
+    this.#scheduler.move(call, 'record');
+    return this.write(route, fields);
+  }
+
   /** The field `start_index` of a request that may be the first record of a call. */
   startIndexOf(call: Call): number | undefined {
-    return this.#starts.indexOf(call, this.#open.size > 1);
+    return this.#starts.indexOf(call, this.#scheduler.open_count > 1);
   }
 
   /** Whether this is the error with which the run has stopped. */
@@ -217,24 +206,24 @@ export class Execution {
     return error !== undefined && error === this.stop.error;
   }
 
-  /** Makes a request that reads for the handler. The run is not idle meanwhile, so no wait cuts that branch off. */
+  /** Makes a request that reads for the handler. */
   async read<Reply>(request: () => Promise<Reply>): Promise<Reply> {
-    this.#reads += 1;
+    this.#scheduler.beginRead();
     try {
       return await this.writer.read(request);
     } catch (error) {
       // A read never suspends the message, so it rejects like a plain step.
-      if (!this.#ending?.has_thrown) this.stop.ruleOutAckIfLost('nack');
+      if (this.#scheduler.handler !== 'thrown') this.stop.ruleOutAckIfLost('nack');
       throw error;
     } finally {
-      this.#reads -= 1;
+      this.#scheduler.endRead();
       this.#scheduleIfNeeded();
     }
   }
 
   /** Lets the next attempt of a step use the names of the steps inside its failed action again. */
   async freeNamesOf({ nested_calls }: Action): Promise<void> {
-    await this.#changes.until(() => !nested_calls.some((call) => this.#open.has(call)));
+    await this.#changes.until(() => !nested_calls.some((call) => this.#scheduler.isOpen(call)));
     this.#rules.free(nested_calls);
   }
 
@@ -254,19 +243,19 @@ export class Execution {
   }
 
   async afterReturn(): Promise<void> {
-    const { failures } = this.#end(false);
+    this.#end('returned');
     this.#skipWait();
-    await this.#changes.until(() => this.#is_finished);
+    await this.#changes.until(() => this.#scheduler.is_finished);
     if (this.stop.is_failure) throw this.stop.error;
-    const problem = this.#findProblemOfEnd(failures);
+    const problem = this.#scheduler.findProblemOfReturn();
     if (problem !== undefined) throw problem.error;
     this.#rules.noteSuccess();
   }
 
   async afterError(error: unknown): Promise<void> {
-    this.#end(true);
+    this.#end('thrown');
     const lease = this.#lease;
-    if (!lease.is_given_up) await this.#changes.until(() => this.#is_finished);
+    if (!lease.is_given_up) await this.#changes.until(() => this.#scheduler.is_finished);
     const is_timeout = lease.handler.overrun?.failure !== undefined;
     if (lease.settlement !== undefined || (lease.abort_reason !== undefined && !is_timeout)) return;
     const call = is_timeout ? this.#overdue_call : this.#failures.findBehind(error)?.call;
@@ -291,27 +280,28 @@ export class Execution {
 
   async #carryOut<Value>(call: StepCall<Value>, perform: Perform, read: (text?: string) => Value): Promise<void> {
     let is_alone = false;
-    this.#open.add(call);
+    this.#scheduler.add(call);
     if (call.kind !== 'run') this.#schedule();
     try {
       const recorded = this.#rules.register(call, this.journal);
       const entry = recorded ?? this.journal.add(await this.#perform(call, perform));
       const is_new = recorded === undefined;
       // No other reply to this run can come in the same turn, so the outcome needs no turn of its own.
-      is_alone = is_new && call.kind === 'run' && this.#open.size === 1;
+      is_alone = is_new && call.kind === 'run' && this.#scheduler.open_count === 1;
+      this.#scheduler.move(call, is_new ? 'finish' : 'replay');
       this.#order.addEntry(entry, is_new, () => this.#deliver(call, entry, read, is_new));
     } catch (error) {
       this.#noteError(call, error);
     }
-    this.#open.delete(call);
     this.#changes.notify();
     if (is_alone) this.#order.deliverNext(this.writer.is_busy);
     this.#scheduleIfNeeded();
   }
 
   #perform(call: Call, perform: Perform): Promise<EntryJson> {
+    this.#scheduler.move(call, 'admit');
     this.#starts.noteCall(call);
-    if (this.#ending?.has_thrown !== true) {
+    if (this.#scheduler.handler !== 'thrown') {
       this.#failures.recordIn(call.parent, call);
       this.#rules.checkUnrecordedFailure(call, this.stop);
     }
@@ -320,7 +310,7 @@ export class Execution {
 
   async #beginLater<Value>(call: Call, work: (action: Action) => Promise<Value>): Promise<Value> {
     // A wait that the handler calls after this call may still be awaited after it.
-    const barrier = this.#barrier;
+    const barrier = this.#scheduler.barrier;
     if (this.#branches.findBefore(call) !== undefined) await this.#checkBranch(call);
     const recording = this.#failures.recordingIn(call.parent);
     try {
@@ -329,9 +319,10 @@ export class Execution {
       throw this.#stopUnlessRefused('step-failures', error);
     }
     if (barrier !== undefined) await endOfTurn();
-    if (barrier !== undefined && barrier === this.#barrier) this.#rules.noteActionBeside(barrier.call);
+    if (barrier !== undefined && barrier === this.#scheduler.barrier) this.#rules.noteActionBeside(barrier.call);
     // An action that started during a suspension could not be recorded.
-    while (this.#is_leaving) await this.#changes.until(() => !this.#is_leaving);
+    const mayStart = (): boolean => this.#scheduler.state !== 'leaving';
+    while (!mayStart()) await this.#changes.until(mayStart);
     if (call.failed_attempts === 0) this.#rules.reportIfLate(call);
     return this.#startAction(call, work);
   }
@@ -357,11 +348,16 @@ export class Execution {
     this.#rules.checkMayProceed();
     this.journal.reserve(call.name);
     const preparing = call.parent === undefined ? this.#hooks.beforeAction(call) : undefined;
-    if (preparing === undefined) return work(this.actions.create(call));
+    if (preparing === undefined) return work(this.#createAction(call));
     return preparing.then(() => {
       this.checkLease();
-      return work(this.actions.create(call));
+      return work(this.#createAction(call));
     });
+  }
+
+  #createAction(call: Call): Action {
+    this.#scheduler.move(call, 'start');
+    return this.actions.create(call);
   }
 
   /** Returns the error for the calls of a failed request. No `catch` may compensate for what a later run may complete. */
@@ -376,36 +372,51 @@ export class Execution {
     return isFull(error) && !isOutcome(route) ? this.stop.postpone(error) : this.stop.fail(error);
   }
 
+  /** Passes the error of a call to its caller, unless the run stops there. */
   #noteError(call: Call, error: unknown): void {
+    const scheduler = this.#scheduler;
     const loss = this.#loss;
-    if (loss !== undefined && !isMistake(error) && this.stop.atLoss(call, loss, this.#ending?.has_thrown)) return;
-    if (this.#hooks.must_stop && call.parent === undefined && loss === undefined) {
+    const has_thrown = scheduler.handler === 'thrown';
+    if (loss !== undefined && !isMistake(error) && this.stop.atLoss(call, loss, has_thrown)) {
+      scheduler.move(call, 'stop');
+    } else if (this.#hooks.must_stop && call.parent === undefined && loss === undefined) {
       this.stop.atAbort();
-      return void this.stop.defer(call);
-    }
-    if (this.isStop(error) && error !== loss) {
-      if (call.parent === undefined) return void this.stop.defer(call);
+      scheduler.move(call, 'stop');
+    } else if (this.isStop(error) && error !== loss) {
+      if (call.parent === undefined) return void scheduler.move(call, 'stop');
       // The action around the call must be able to end, but neither its outcome nor its further steps may count.
       call.parent.timeOut(error);
-      return void call.reject(error, false);
+      scheduler.move(call, 'reject');
+      call.reject(error, false);
+    } else if (this.#rules.noteIfInvalid(error)) {
+      // A wrong call fails at the same point of every run, so it needs no turn.
+      scheduler.move(call, 'reject');
+      this.#reject(call, error);
+    } else {
+      scheduler.move(call, 'fail');
+      this.#order.addFailure(() => {
+        scheduler.move(call, 'deliver');
+        this.#reject(call, error);
+      });
     }
-    const deliver = (): void => {
-      const { abort_reason, settlement, may_ack } = this.#lease;
-      const last_attempt = this.#is_last_attempt;
-      const may_record = (abort_reason ?? settlement) === undefined && may_ack && !this.#rules.isRefused(call);
-      // The attempts of the step around a call are counted apart from the message's.
-      const is_final = may_record && isFinal(error, last_attempt && call.parent?.call.has_retry !== true);
-      this.#failures.add(call, error, { is_final, last_attempt, is_recorded: false });
-      if (is_final) this.#awaitReaction(call);
-      if (is_final) this.#starts.noteFailure(call);
-      call.reject(error, !this.#lease.is_kept);
-    };
-    // A wrong call fails at the same point of every run.
-    if (this.#rules.noteIfInvalid(error)) deliver();
-    else this.#order.addFailure(deliver);
   }
 
+  /** Gives a caller an error that the journal does not have. */
+  #reject(call: Call, error: unknown): void {
+    const { abort_reason, settlement, may_ack } = this.#lease;
+    const last_attempt = this.#is_last_attempt;
+    const may_record = (abort_reason ?? settlement) === undefined && may_ack && !this.#rules.isRefused(call);
+    // The attempts of the step around a call are counted apart from the message's.
+    const is_final = may_record && isFinal(error, last_attempt && call.parent?.call.has_retry !== true);
+    this.#failures.add(call, error, { is_final, last_attempt, is_recorded: false });
+    if (is_final) this.#awaitReaction(call);
+    if (is_final) this.#starts.noteFailure(call);
+    call.reject(error, !this.#lease.is_kept);
+  }
+
+  /** Gives a caller the value or the error of its entry. */
   #deliver<Value>(call: StepCall<Value>, entry: Entry, read: (text?: string) => Value, is_new: boolean): void {
+    this.#scheduler.move(call, 'deliver');
     this.#starts.noteEntry(call, entry, is_new);
     // A new entry resets the attempts, so only a message with a single attempt is on its last one afterwards.
     let last_attempt = this.#lease.json.last_attempt === true && this.#lease.json.attempt === 1;
@@ -420,7 +431,7 @@ export class Execution {
       }
       call.resolve(read(entry.value));
       this.#failures.noteValue(call);
-      if (call.parent === undefined && this.#ending === undefined) this.#values += 1;
+      this.#scheduler.noteValue(call);
     } catch (error) {
       this.#failures.add(call, error, { is_final: true, last_attempt, is_recorded: true });
       if (is_new || this.#waits.wait !== undefined) this.#awaitReaction(call);
@@ -428,67 +439,68 @@ export class Execution {
     }
   }
 
-  /** A run whose calls are all running needs no turn. */
   #scheduleIfNeeded(): void {
-    const may_leave = this.#waits.size > 0 || this.stop.error !== undefined || this.#is_ending;
-    if (may_leave || !this.#order.is_empty) this.#schedule();
+    if (this.#scheduler.may_end || !this.#order.is_empty) this.#schedule();
   }
 
-  /** The handler runs until it blocks between two turns. */
+  /** Delivers one outcome, or else asks the scheduler. The handler runs until it blocks between two turns. */
   #takeTurn(): void {
     if (this.#order.deliverNext(this.writer.is_busy)) this.#scheduleIfNeeded();
-    else if (this.#is_leaving) return;
-    else if (this.#open.size > this.#waits.size) this.#startWait();
-    else if (this.#reads > 0 && this.#ending === undefined) return;
-    else if (!this.writer.is_busy && this.#open.size === this.#waits.size) this.#whenIdle();
+    else this.#act(this.#scheduler.decide());
+  }
+
+  #act(decision: Decision): void {
+    switch (decision.to) {
+      case 'do_nothing':
+        break;
+      case 'start_wait':
+        this.#startWait();
+        break;
+      case 'suspend':
+        void this.#leave(() => this.#suspend(decision.asked, decision.first));
+        break;
+      case 'fail_wait':
+        this.#rules.noteRefused(decision.wait.call);
+        this.#waits.fail(decision.wait, decision.error);
+        break;
+      case 'continue_as_new':
+        void this.#leave(() => this.#continue(decision.restart));
+        break;
+      case 'fail_restart':
+        this.#failRestart(decision.error);
+        break;
+      case 'stop_for_undos':
+        this.stop.atAbort();
+        this.#act(this.#scheduler.decide());
+        break;
+      case 'fail_run':
+        this.stop.fail(decision.error);
+        this.#abandonCalls();
+        break;
+      case 'release':
+        void this.#leave(() => this.stop.endLease());
+        break;
+      case 'finish':
+        this.#abandonCalls();
+        break;
+    }
   }
 
   /** Fixes the deadline of a wait beside running actions. If that fails, the suspension does it. */
   #startWait(): void {
-    const may_start = !this.#is_ending && this.stop.error === undefined;
-    const wait = may_start ? this.#waits.takeUnstarted() : undefined;
+    const wait = this.#waits.takeUnstarted();
     if (wait === undefined) return;
     this.writer.write('suspend', { start_only: true, ...toSuspension([wait]) }).catch(() => undefined);
   }
 
-  /** Decides what happens once no action runs and no outcome is left to deliver. */
-  #whenIdle(): void {
-    if (this.#hooks.must_stop && (this.#waits.size > 0 || this.#restart !== undefined)) this.stop.atAbort();
-    const ending = this.#ending;
-    const has_failed = ending !== undefined && (ending.has_thrown || this.#findProblemOfEnd(ending.failures));
-    if (this.#reaction.is_running && this.stop.error !== undefined) return;
-    const endLease = has_failed ? undefined : this.stop.takeEndOfLease();
-    if (endLease !== undefined) return void this.#leave(endLease);
-    if (this.#barrier !== undefined) this.#stopAtUnseenRefusal();
-    const asked = this.#waits.select(this.#is_ending);
-    const [first] = asked;
-    const restart = has_failed || this.stop.error !== undefined ? undefined : this.#restart;
-    const problem = restart && this.#findProblemOfEnd(restart.call.earlier_failures);
-    if (problem !== undefined) return void this.#failRestart(problem.error);
-    if (restart !== undefined && first === undefined) return void this.#leave(() => this.#continue(restart));
-    const has_finished = has_failed || (ending !== undefined && first === undefined);
-    if (has_finished || this.stop.error !== undefined) return void this.#abandonCalls();
-    if (first === undefined) return;
-    const hidden = first.wait && this.#rules.findFailureBeside(first.call);
-    if (hidden !== undefined) this.#waits.fail(first, hidden.error);
-    else if (!this.#reaction.is_running) void this.#leave(() => this.#suspend(asked, first));
-  }
-
-  /** A wait or `continueAsNew` would fail with it, and a `catch` could compensate for children that a later run sends. */
-  #stopAtUnseenRefusal(): void {
-    const errors = this.#failures.unawaited().map(({ error }) => error);
-    const refusal = errors.find(isRefusedSpawn);
-    if (refusal !== undefined) this.stop.fail(refusal);
-  }
-
-  async #leave(endLease: () => Promise<void>): Promise<void> {
-    this.#is_leaving = true;
+  async #leave(endLease: () => Promise<void> | undefined): Promise<void> {
+    this.#scheduler.beginLeaving();
     this.#lease.setSuspending(true);
     // The handler is not to blame for a slow server.
     this.#lease.handler.step_clock?.stop();
     await endLease();
     this.#lease.handler.step_clock?.restart();
-    this.#is_leaving = false;
+    this.#scheduler.endLeaving();
     this.#lease.setSuspending(false);
     this.#changes.notify();
     this.#schedule();
@@ -496,7 +508,7 @@ export class Execution {
 
   /** Suspends the message, unless one of the calls is over. */
   async #suspend(asked: readonly Pending[], first: Pending): Promise<void> {
-    const was_running = this.#ending === undefined;
+    const was_running = this.#scheduler.handler === 'running';
     try {
       this.checkLease();
       this.#rules.checkMayProceed();
@@ -519,7 +531,7 @@ export class Execution {
   }
 
   async #continue({ call, value }: Restart): Promise<void> {
-    const was_running = this.#ending === undefined;
+    const was_running = this.#scheduler.handler === 'running';
     try {
       await this.#recordFailures();
       const send = this.#lease.handler.sends && (await Promise.all(this.#lease.handler.sends));
@@ -535,8 +547,7 @@ export class Execution {
   }
 
   #failRestart(error: unknown): void {
-    for (const reject of this.#restart?.rejecters ?? []) reject(error);
-    this.#restart = undefined;
+    for (const reject of this.#scheduler.cancelRestart()?.rejecters ?? []) reject(error);
   }
 
   #skipWait(): void {
@@ -550,13 +561,13 @@ export class Execution {
     const lease = this.#lease;
     this.#waits.stopTimers();
     this.#reaction.cancel();
-    this.#is_finished = this.#ending !== undefined;
+    this.#scheduler.finish();
     this.#changes.notify();
     if (error === undefined) return;
     if (lease.is_kept && lease.handler.cannot_wait_in === undefined) return void lease.handler.onSuspended?.(undefined);
     for (const pending of this.#waits.all) this.#waits.fail(pending, error);
     this.#failRestart(error);
-    this.stop.rejectCalls(error);
+    for (const call of this.#scheduler.takeStopped()) call.reject(error, false);
   }
 
   /** Throws if the run must not start another action. */
@@ -567,7 +578,7 @@ export class Execution {
     if (this.#loss?.code === 'lease_lost') throw this.#loss;
     if (stop.error !== undefined) throw stop.error;
     if (this.#hooks.must_stop) throw stop.atAbort();
-    if (this.#ending?.has_thrown) throw stop.begin('the handler has failed, so no further step starts');
+    if (this.#scheduler.handler === 'thrown') throw stop.begin('the handler has failed, so no further step starts');
     this.checkLease();
     if (worker === undefined || this.#lease.handler.cannot_wait_in !== undefined) return;
     if (worker.writes_without_space > 0) throw stop.postpone();
@@ -581,35 +592,15 @@ export class Execution {
 
   /** Only other calls or a stop could end the lease before the handler has reacted to a failure. */
   #awaitReaction({ parent }: Call): void {
-    const may_leave = this.#open.size > 0 || this.stop.error !== undefined;
-    if (parent === undefined && this.#ending === undefined && may_leave) this.#reaction.start();
+    const may_leave = this.#scheduler.open_count > 0 || this.stop.error !== undefined;
+    if (parent === undefined && this.#scheduler.handler === 'running' && may_leave) this.#reaction.start();
   }
 
-  #end(has_thrown: boolean): { readonly failures: number } {
-    this.#ending = { has_thrown, failures: this.#failures.count };
+  #end(how: 'returned' | 'thrown'): void {
+    this.#scheduler.endHandler(how);
     this.#reaction.cancel();
     // A lost lease ends the run without a wait for its actions.
     if (this.#lease.abort_reason !== undefined) this.#waits.stopTimers();
     this.#schedule();
-    return this.#ending;
-  }
-
-  /** The handler cannot have seen a later failure, even if something awaits it, such as a callback of `forEach`. */
-  #findProblemOfEnd(earlier_failures: number): { readonly error: unknown } | undefined {
-    const is_return = this.#restart === undefined;
-    // An abort has come too late if it has stopped only the loser of a race, and no further run follows.
-    const isHarmless = (call: Call) =>
-      (is_return && call.earlier_values < this.#values) || this.#failures.hasSeenAbort(earlier_failures);
-    // A child that has lost a race may still be running, so its failure must not count either.
-    const later = this.#failures
-      .since(earlier_failures)
-      .filter(({ call, error }) => !(isAbortError(error) && isHarmless(call)))
-      .find((each) => !each.is_recorded || each.call.kind !== 'invoke');
-    const unseen = this.#failures.unawaited().find((each) => this.stop.error === undefined || !isKept(each)) ?? later;
-    if (unseen !== undefined || this.stop.error !== undefined) return unseen;
-    return this.#rules.findSkipped(
-      this.#waits.all.map(({ call }) => call),
-      is_return ? 'returned' : 'called continueAsNew',
-    );
   }
 }

@@ -35,7 +35,7 @@ export type StepHost = Pick<
   | 'actions'
   | 'attempt'
   | 'begin'
-  | 'write'
+  | 'record'
   | 'startIndexOf'
   | 'checkMayWait'
   | 'backOff'
@@ -105,7 +105,7 @@ export async function runStep(
     throw retry === undefined ? failure : toStepFailure(name, failure);
   }
   const fields = { name, value: text, start_index: host.startIndexOf(call) };
-  const { value, index } = defer?.(fields) ?? (await host.write('steps', { outer: outerOf(call), ...fields }));
+  const { value, index } = defer?.(fields) ?? (await host.record(call, 'steps', { outer: outerOf(call), ...fields }));
   return { name, kind: 'run', value, index };
 }
 
@@ -138,7 +138,7 @@ async function withRetries(
     const fields = { name, attempt: number, delay_ms, start_index: host.startIndexOf(call) };
     const summary = withoutDetails(summarize(error));
     // biome-ignore lint/suspicious/noThenProperty: this is a field of the route, and no function
-    await host.write('step-failures', { then: 'retry', error: summary, ...fields });
+    await host.record(call, 'step-failures', { then: 'retry', error: summary, ...fields });
     call.failed_attempts = number;
     await host.freeNamesOf(action);
     await host.backOff(call, number, delay_ms);

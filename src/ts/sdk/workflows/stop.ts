@@ -15,7 +15,6 @@ export class Stop {
   is_failure = false;
   readonly #source: StepSource;
   readonly #lease: Lease;
-  readonly #calls: Call[] = [];
   readonly #recordFailures: () => Promise<void> | undefined;
   #endLease: (() => Promise<void>) | undefined;
 
@@ -64,14 +63,13 @@ export class Stop {
    * that no `catch` compensates for a success. A call that could not suspend the message must reject instead, because its
    * caller may release a connection in a `finally`.
    */
-  atLoss(call: Call, loss: PhxQueueError, has_handler_thrown = false): boolean {
+  atLoss(call: Call, loss: PhxQueueError, has_handler_thrown: boolean): boolean {
     const lease = this.#lease;
     if (!lease.is_kept) return false;
     const may_suspend = (call.kind !== 'run' || call.has_retry) && lease.handler.cannot_wait_in === undefined;
     if (!has_handler_thrown) this.ruleOutAckIfLost(may_suspend ? 'release' : 'nack');
     if (!may_suspend || call.parent !== undefined) return false;
     this.fail(loss);
-    this.defer(call);
     return true;
   }
 
@@ -83,21 +81,16 @@ export class Stop {
     this.#source.onFailure?.(loss);
   }
 
-  /** Returns the function that ends the lease, if that has yet to be done. */
-  takeEndOfLease(): (() => Promise<void>) | undefined {
+  /** Whether the stop has yet to end the lease. */
+  get must_end_lease(): boolean {
+    return this.#endLease !== undefined;
+  }
+
+  /** Ends the lease, if that has yet to be done. */
+  endLease(): Promise<void> | undefined {
     const endLease = this.#endLease;
     this.#endLease = undefined;
-    return endLease;
-  }
-
-  /** Keeps a call that has met the stop. */
-  defer(call: Call): void {
-    this.#calls.push(call);
-  }
-
-  /** Rejects the calls that have met the stop. */
-  rejectCalls(error: unknown): void {
-    for (const call of this.#calls.splice(0)) call.reject(error, false);
+    return endLease?.();
   }
 
   /** A release counts no attempt. A worker repeats and reports a failed one, and otherwise the lease expires. */

@@ -33,6 +33,12 @@ export class Waits {
   readonly #started = new WeakSet<Pending>();
   /** The pending sleeps, joins and waits for signals. There are several only if a failure has interrupted one. */
   #waits: Pending[] = [];
+  readonly #onWake: (call: Call) => void;
+
+  /** `onWake` is called when a call stops being pending, whether its wait is over or has failed. */
+  constructor(onWake: (call: Call) => void) {
+    this.#onWake = onWake;
+  }
 
   get size(): number {
     return this.#pending.size;
@@ -112,6 +118,7 @@ export class Waits {
     this.#pending.delete(name);
     if (pending?.wait !== undefined) this.#waits = this.#waits.filter((each) => each !== pending);
     stopTimer(pending?.timer);
+    if (pending !== undefined) this.#onWake(pending.call);
     return pending;
   }
 }

@@ -43,7 +43,7 @@ export class UndoHost implements StepHost {
     return work(this.actions.create(call));
   }
 
-  write(route: Route, fields: object): Promise<WriteReply> {
+  record(_call: Call, route: Route, fields: object): Promise<WriteReply> {
     return this.#execution.writer.write(route, fields);
   }
 
@@ -52,7 +52,7 @@ export class UndoHost implements StepHost {
     this.checkLease();
     this.#lease.setSuspending(true);
     try {
-      const reply = await this.write(route, fields);
+      const reply = await this.#execution.writer.write(route, fields);
       if (reply.suspended !== true) return reply;
       this.#lease.noteSuspended();
       throw this.#stop.begin('the server has ended the lease');
@@ -93,7 +93,7 @@ export class UndoHost implements StepHost {
   async freeNamesOf(): Promise<void> {}
 
   async #endWith(error: PhxQueueError): Promise<never> {
-    await this.#stop.takeEndOfLease()?.();
+    await this.#stop.endLease();
     throw error;
   }
 }
