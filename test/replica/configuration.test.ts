@@ -58,3 +58,17 @@ test('a replica that is removed from the address list has is_listed false, and k
   await cluster.until('the second change is applied', () => changes === 2);
   t.true(configuration.is_listed);
 });
+
+test('a replica keeps its peers if a reload also lists its address in an earlier set', async (t) => {
+  let changes = 0;
+  const { cluster, configuration } = await configure(t, 3, () => {
+    changes += 1;
+  });
+  const locks = [
+    { lock_id: LOCK_ID + 1, addrs: cluster.addresses.slice(-1) },
+    { lock_id: LOCK_ID, addrs: cluster.addresses },
+  ];
+  await writeFile(join(cluster.folder, 'lock.conf'), JSON.stringify({ locks }));
+  await cluster.until('the change is applied', () => changes === 1);
+  t.is(configuration.replicas.length, 3);
+});

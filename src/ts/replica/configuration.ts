@@ -117,7 +117,8 @@ export class ReplicaConfiguration<Listed extends ReplicaSet> {
     this.#warned = serialized;
     const is_removed = this.#isRemoved(fresh);
     const files = this.#withOwnNumber(fresh);
-    const set = this.#find(files);
+    // A running replica stays in its set, even if another set lists its address too.
+    const set = this.#set === null ? this.#find(files) : (this.#listed(files, this.#set) ?? null);
     checkReplicaCount(set?.addrs.length ?? 0);
     this.#is_removed = is_removed;
     this.#files = files;
@@ -185,7 +186,6 @@ export class ReplicaConfiguration<Listed extends ReplicaSet> {
     if (running === null || this.#keepsNumber(files, running)) return files;
     const others = sets.setsOf(files).filter((set) => sets.idOf(set) !== sets.idOf(running));
     const listed = this.#listed(files, running) ?? running;
-    // The running set goes first, so that `#find` returns it even if another set also lists this address.
     return sets.put(files, [{ ...listed, addrs: running.addrs }, ...others]);
   }
 }
