@@ -1,8 +1,12 @@
 import test from 'ava';
 import { runtimeReporter } from '../../src/ts/config/report.js';
-import { TOPIC_CONFIG } from '../../src/ts/config/schema.js';
+import { TOPIC_CONFIG, type Topic } from '../../src/ts/config/schema.js';
 import { coreOptions as lockOptions } from '../../src/ts/lock/options.js';
-import { coreOptions as storeOptions } from '../../src/ts/store/host/config/paxos_options.js';
+import type { CoreOptions } from '../../src/ts/paxos/core/types.js';
+import { tuningOf } from '../../src/ts/store/from_files.js';
+import { coreOptions } from '../../src/ts/store/host/config/paxos_options.js';
+
+const storeOptions = (topic: Topic, groups: number): CoreOptions => coreOptions(tuningOf(topic, []), groups);
 
 for (const [key, optionsOf] of [
   ['store_paxos_master_lease', storeOptions],

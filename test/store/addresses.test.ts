@@ -6,6 +6,7 @@ import { loadStoreConf } from '../../src/ts/config/server/server_conf.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { MasterClient } from '../../src/ts/rpc/client/master_client.js';
+import { storeFromFiles } from '../../src/ts/store/from_files.js';
 import { startStore } from '../../src/ts/store/store.js';
 import { RawConnection } from '../support/raw_connection.js';
 import { hasIpv6, LOOKUPS, NAMES } from '../support/resolver.js';
@@ -42,7 +43,8 @@ test('a replica on a Unix socket serves clients and opens no TCP port', async (t
   const conf = loadStoreConf(cluster.confPath(0));
   const listen_ip = join(cluster.folder, 'rpc.sock');
   const options = { logger: SILENT_LOGGER, onFatal: (error: unknown) => t.fail(String(error)) };
-  const store = await startStore({ ...conf, admin: null, server: { ...conf.server, listen_ip } }, options);
+  const on_socket = { ...conf, admin: null, server: { ...conf.server, listen_ip } };
+  const store = await startStore({ ...storeFromFiles(on_socket, SILENT_LOGGER), ...options });
   t.teardown(() => store.close());
   await add([{ ip: listen_ip, port: 0, paxos_port: 0 }]);
   for (const port of [conf.server.port, conf.paxos_port]) {

@@ -2,7 +2,7 @@ import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import test from 'ava';
 import { loadStoreConf } from '../../src/ts/config/server/server_conf.js';
-import { resolveReplica } from '../../src/ts/store/host/config/identity.js';
+import { resolveReplica } from '../../src/ts/store/from_files.js';
 import { openLog } from '../../src/ts/wal/open.js';
 import { like } from '../support/like.js';
 import { RawConnection } from '../support/raw_connection.js';

@@ -8,6 +8,7 @@ import { freePorts } from '../../harness/free_ports.js';
 import { lineLogger } from '../../src/ts/common/diagnostics/logger.js';
 import { loadStoreConf } from '../../src/ts/config/server/server_conf.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
+import { storeFromFiles } from '../../src/ts/store/from_files.js';
 import type { ReconciliationReport } from '../../src/ts/store/numbered/reconciliation/report.js';
 import { type Store, type StoreOptions, startStore } from '../../src/ts/store/store.js';
 import { callJson } from '../../src/ts/store_client/operator/replica_call.js';
@@ -99,7 +100,14 @@ export class StoreCluster {
     const { registry = new Registry() } = options;
     this.registries.set(replica, registry);
     const onFatal = (error: unknown): void => void this.fatal.push(error);
-    const store = await startStore(conf, { openLog: openFastLog, ...options, registry, logger, onFatal });
+    const store = await startStore({
+      ...storeFromFiles(conf, logger),
+      openLog: openFastLog,
+      ...options,
+      registry,
+      logger,
+      onFatal,
+    });
     this.#stores.set(replica, store);
     return store;
   }

@@ -3,7 +3,7 @@
  * describe a new key in scripts/docs/configuration.template. Defaults are those of the C++ original unless a comment
  * explains the difference. An extension is a key that the C++ original lacks.
  */
-import { WIRE_CURSOR_NONE } from '../protocol/limits.js';
+import { ITEMS_BYTES_MAX, WIRE_CURSOR_NONE } from '../protocol/limits.js';
 import {
   address,
   duration,
@@ -24,11 +24,6 @@ import {
 } from './fields.js';
 import { QUEUE_RANGES } from './queue_ranges.js';
 
-/**
- * The largest `items_byte_size_limit`. An Add request must fit comfortably into one segment file of the write-ahead
- * log.
- */
-export const ITEMS_BYTES_MAX = 16 * 1024 * 1024;
 /** The largest consumer group id. Each consumer group is one bit of a 64-bit mask. */
 export const CONSUMER_GROUP_ID_MAX = 64;
 

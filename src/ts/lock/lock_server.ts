@@ -11,6 +11,7 @@ import type { Condition } from '../ops/admin.js';
 import { configMetrics } from '../ops/config_metrics.js';
 import type { PaxosNode } from '../paxos/node.js';
 import { ReplicaMetrics } from '../replica/metrics.js';
+import { describeMissingPeers } from '../replica/missing_peers.js';
 import { type ProcessOptions, ReplicaServer, type Running, type Serving } from '../replica/replica_server.js';
 import { configStatus } from '../replica/status.js';
 import { CHECKPOINT_MS, CheckpointPace } from './checkpoint_pace.js';
@@ -133,7 +134,7 @@ export class LockServer {
 
   /** Resolves to the commands that start the missing replicas of a new cluster, as lines for the terminal. */
   async advice(): Promise<string[]> {
-    return this.#replica?.advice() ?? [];
+    return describeMissingPeers('lock', this.#conf.file, (await this.#replica?.missingPeers()) ?? []);
   }
 
   /** Shuts down gracefully: transfers leadership, finishes in-flight requests and closes the log. */

@@ -6,6 +6,11 @@ export { DELAY_MS_MAX } from '../common/queue_api/api_limits.js';
 export const UINT64_MAX = 0xffff_ffff_ffff_ffffn;
 /** The wire value of "no cursor". The C++ original writes it as -1. */
 export const WIRE_CURSOR_NONE = UINT64_MAX;
+/**
+ * The largest `items_byte_size_limit`. An Add request must fit comfortably into one segment file of the write-ahead
+ * log.
+ */
+export const ITEMS_BYTES_MAX = 16 * 1024 * 1024;
 /** Maximum number of Adds in one AddMany. Together their items must fit the byte limit of a single Add. */
 export const ADDS_MAX = 256;
 /** Maximum number of Gets in one GetMany. */

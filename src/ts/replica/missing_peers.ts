@@ -3,8 +3,7 @@ import { readdirSync } from 'node:fs';
 import { dirname, extname, join, relative } from 'node:path';
 import { formatAddress } from '../common/net/address.js';
 import { loadLockConf, loadStoreConf, type ReplicaConf } from '../config/server/server_conf.js';
-import type { RpcAddress } from '../rpc/client/client.js';
-import { runningReplicas } from './running_peers.js';
+import type { MissingPeer } from './running_peers.js';
 
 const LOADERS = { store: loadStoreConf, lock: loadLockConf };
 /** The search for the peers' configuration files reads at most this many files. */
@@ -12,24 +11,14 @@ const FILES_MAX = 200;
 
 type Service = keyof typeof LOADERS;
 
-/**
- * Resolves to lines with a command for each peer whose port is closed, or to none if all peers run. `addresses` has
- * the RPC addresses of all replicas in order, and `own_replica` counts from 1.
- */
-export async function describeMissingPeers(
-  service: Service,
-  conf: ReplicaConf,
-  addresses: readonly RpcAddress[],
-  own_replica: number,
-): Promise<string[]> {
-  const running = [own_replica, ...(await runningReplicas(addresses))];
-  const missing = [...addresses.entries()].filter(([index]) => !running.includes(index + 1));
+/** Returns lines for the terminal with the command that starts each peer. `own_file` is this replica's server file. */
+export function describeMissingPeers(service: Service, own_file: string, missing: readonly MissingPeer[]): string[] {
   if (missing.length === 0) return [];
-  const confs = confsBeside(service, conf.file);
-  const lines = missing.map(([index, { ip, port }]) => {
+  const confs = confsBeside(service, own_file);
+  const lines = missing.map(({ replica, address: { ip, port } }) => {
     const file = confs.find(({ server }) => server.bind_ip === ip && server.port === port)?.file;
     const argument = file === undefined ? '<its configuration file>' : shellWord(file);
-    return `  replica ${index + 1} at ${formatAddress(ip, port)}: ${programOf(service)} -c ${argument}`;
+    return `  replica ${replica} at ${formatAddress(ip, port)}: ${programOf(service)} -c ${argument}`;
   });
   return ['Start the missing replicas, each in its own terminal or with -d:', ...lines];
 }

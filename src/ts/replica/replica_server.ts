@@ -12,7 +12,6 @@ import { Credentials } from '../common/net/credentials.js';
 import { FEATURE_LEVEL_MAX, FEATURE_LEVEL_MIN } from '../common/queue_api/feature_levels.js';
 import { PROCESS_ENVIRONMENT } from '../common/time/environment.js';
 import { every } from '../common/time/periodic.js';
-import { type ReplicaConf, sharesPort } from '../config/server/server_conf.js';
 import { errorStack, ignoreFailure, isCorruption, PhxError } from '../errors.js';
 import { AdminServer, type Condition } from '../ops/admin.js';
 import { tlsMetrics } from '../ops/tls_metrics.js';
@@ -45,8 +44,8 @@ import type { MastershipRules } from './leadership/preferred_leader.js';
 import { type ShutdownOptions, shutDownGracefully, transferAllGroups } from './leadership/shutdown.js';
 import { isLogOf } from './log_owner.js';
 import type { ReplicaMetrics } from './metrics.js';
-import { describeMissingPeers } from './missing_peers.js';
-import { runningReplicas } from './running_peers.js';
+import { type MissingPeer, missingPeers, runningReplicas } from './running_peers.js';
+import { type ReplicaSettings, sharesPort } from './settings.js';
 import { replicaStatus } from './status.js';
 import { answerUpgrade, type ClusterId } from './upgrade_method.js';
 import { LOG_FOLDER, LogDirectory, makeDataFolder } from './wal/log_directory.js';
@@ -88,7 +87,7 @@ export interface ProcessOptions {
 export interface ServiceParts<Machine extends StateMachine> {
   readonly service: 'store' | 'lock';
   readonly cluster: ClusterId;
-  readonly conf: ReplicaConf;
+  readonly conf: ReplicaSettings;
   readonly identity: Identity;
   readonly replicas: readonly Replica[];
   /** The RPC addresses of `replicas`. */
@@ -252,11 +251,10 @@ export class ReplicaServer<Machine extends StateMachine> {
     return { ok: reason === '', reason };
   }
 
-  /** Resolves to the commands that start the missing replicas of a new cluster, as lines for the terminal. */
-  async advice(): Promise<string[]> {
-    const { service, conf, rpc_addresses, identity } = this.#parts;
+  /** Resolves to the peers that a new cluster still waits for. */
+  async missingPeers(): Promise<MissingPeer[]> {
     if (this.#running?.node.is_bootstrapped) return [];
-    return describeMissingPeers(service, conf, rpc_addresses, identity.replica);
+    return missingPeers(this.#parts.rpc_addresses, this.#parts.identity.replica);
   }
 
   /** Returns the content of `/status`. */

@@ -20,3 +20,17 @@ export async function runningReplicas(addresses: readonly RpcAddress[]): Promise
   });
   return (await Promise.all(probes)).flat();
 }
+
+/** A replica whose RPC port is closed. */
+export interface MissingPeer {
+  readonly replica: number;
+  readonly address: RpcAddress;
+}
+
+/** Resolves to the other replicas that do not run. `addresses` is in replica order, and `own_replica` counts from 1. */
+export async function missingPeers(addresses: readonly RpcAddress[], own_replica: number): Promise<MissingPeer[]> {
+  const running = [own_replica, ...(await runningReplicas(addresses))];
+  return addresses
+    .map((address, index) => ({ replica: index + 1, address }))
+    .filter(({ replica }) => !running.includes(replica));
+}

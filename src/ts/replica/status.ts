@@ -1,6 +1,6 @@
 /** Builds the part of `/status` that stores and lock servers share. Scripts depend on the keys. */
 import { packageVersion } from '../common/version.js';
-import type { ConfigState } from '../config/watch.js';
+import type { ConfigStats } from '../ops/config_metrics.js';
 import type { PaxosNode } from '../paxos/node.js';
 import type { LogEngine } from '../wal/engine.js';
 
@@ -52,7 +52,13 @@ export function replicaStatus(node: PaxosNode, log: LogEngine): Readonly<Record<
   };
 }
 
+/** The outcome of the reloads of a replica's settings. */
+export interface ReloadState extends ConfigStats {
+  /** Why the last reload was refused, or null if it was applied. */
+  readonly refused: string | null;
+}
+
 /** Returns the `config` section of `/status`: the load time, reload counts, and why the last reload was refused. */
-export function configStatus({ loaded_at_ms, reloads, reload_failures, refused }: ConfigState) {
+export function configStatus({ loaded_at_ms, reloads, reload_failures, refused }: ReloadState) {
   return { loaded_at: new Date(loaded_at_ms).toISOString(), reloads, reload_failures, refused };
 }

@@ -16,7 +16,7 @@ import type { DataFolder, NodeRecord } from '../serve/data_folder.js';
 import { refuse, settingsOf } from '../serve/options.js';
 import { GROUPS, identityOf } from '../serve/store_config.js';
 import { END_MS, EPOCH_MS, raisedCounter } from '../store/features/restores/state/counter_floor.js';
-import { resolveReplica } from '../store/host/config/identity.js';
+import { resolveReplica } from '../store/from_files.js';
 
 const TIME_DIGITS = 12;
 

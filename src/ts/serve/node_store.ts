@@ -7,11 +7,11 @@ import { assert, errorMessage } from '../errors.js';
 import type { Condition } from '../ops/admin.js';
 import type { PaxosNode } from '../paxos/node.js';
 import { type ClusterMap, isWorthSharing, memberListOf, replicaSetOf } from '../protocol/cluster_map.js';
-import type { MemberList } from '../protocol/member_list.js';
+import { type MemberList, SERVE_IDS } from '../protocol/member_list.js';
 import { CATALOG_STORE, findListedStore } from '../protocol/store_list.js';
 import type { RpcAddress, RpcClient } from '../rpc/client/client.js';
 import type { PartitionCatalog } from '../store/cluster/catalog/local_catalog.js';
-import { type Embedding, startStore } from '../store/store.js';
+import { startStore } from '../store/store.js';
 import type { OwnStore } from '../store_client/queues/connection/direct_calls.js';
 import { nativeAvailable } from '../wal/open.js';
 import type { DataFolder, NodeRecord } from './data_folder.js';
@@ -21,7 +21,7 @@ import { Members } from './members.js';
 import { clusterMetrics } from './metrics.js';
 import type { NodeSettings } from './options.js';
 import { initialLevelOf } from './store_changes.js';
-import { type ClusterView, identityOf, ListedConfig, storeConf } from './store_config.js';
+import { type ClusterView, identityOf, replicaSettings, storeSettings, TOPIC_NAME } from './store_config.js';
 import { Stores } from './stores.js';
 
 /** The levels of the store's warnings that describe normal steps of a change of members. */
@@ -131,12 +131,15 @@ export async function startNodeStore(options: NodeStoreOptions): Promise<NodeSto
     local_catalog: options.local_catalog,
   });
   clusterMetrics(registry, { store_id, site: settings.site }, exchange);
-  const embedding: Embedding = {
+  const store = await startStore({
     identity: identityOf(list, self),
+    topic_id: SERVE_IDS.topic_id,
+    topic_name: TOPIC_NAME,
     store_id,
-    openSource: (onChange) => {
+    replica: replicaSettings(settings, list, own),
+    openSettings: (onChange) => {
       reconfigure = onChange;
-      return new ListedConfig(view, own, settings.history_bytes);
+      return { read: () => storeSettings(view(), own, settings.history_bytes) };
     },
     methods: { ...members.methods, ...stores.methods },
     status: () => ({ site: settings.site, sites: Object.fromEntries(members.sites) }),
@@ -153,9 +156,6 @@ export async function startNodeStore(options: NodeStoreOptions): Promise<NodeSto
         isCatalogDown: () => exchange.down_stores.includes(CATALOG_STORE),
       };
     },
-  };
-  const store = await startStore(storeConf(settings, list, own), {
-    embedding,
     registry,
     memory_bytes: settings.memory_bytes,
     logger: storeLogger(logger, () => list.members.length === 1),

@@ -10,7 +10,6 @@ import {
   type TlsChoices,
   tlsSettingsOf,
 } from '../common/net/tls_settings.js';
-import type { EngineChoice } from '../config/server/server_conf.js';
 import { PhxError, SettingsError } from '../errors.js';
 import type { KeyOptions } from '../gateway/auth/first_key.js';
 import { type ApiProtection, protectApi } from '../gateway/auth/protect_api.js';
@@ -20,6 +19,7 @@ import { REPLICAS_MAX } from '../paxos/core/member_ids.js';
 import { canonicalNodeAddress } from '../protocol/member_list.js';
 import { isSiteName, SITE_RULE } from '../protocol/store_list.js';
 import { inFlightBytes, machineMemoryBytes } from '../store/host/memory/limits.js';
+import type { EngineChoice } from '../wal/open.js';
 
 /** Options of `startNode`. An address is `host:port` or `[IPv6]:port`. */
 export interface NodeOptions extends ApiProtection, TlsChoices {

@@ -7,10 +7,9 @@ import { protectApi } from '../gateway/auth/protect_api.js';
 import { checkKeysProtect } from '../gateway/process/exposure.js';
 import { type RunningServer, runServer, type ServerContext } from '../ops/lifecycle.js';
 import { SERVERS } from '../ops/server_commands.js';
-import { resolveReplica } from './host/config/identity.js';
+import { describeMissingPeers } from '../replica/missing_peers.js';
+import { resolveReplica, storeFromFiles } from './from_files.js';
 import { type Store, startStore } from './store.js';
-
-export { type Store, type StoreOptions, startStore } from './store.js';
 
 const FORM_WITH_MAJORITY = 'form-with-majority';
 
@@ -20,19 +19,33 @@ export async function main(argv: readonly string[]): Promise<void> {
     {
       ...SERVERS.store,
       loadConf: (path, onWarning) => loadStoreConf(path, { onWarning }),
-      start: (conf, context) => (conf.api ? startWithApi(conf, conf.api, context) : start(conf, context)),
+      start: (conf, context) => (conf.api ? startWithApi(conf, conf.api, context) : startAlone(conf, context)),
     },
     argv,
   );
 }
 
-function start(conf: StoreConf, { logger, registry, switches, fail }: ServerContext): Promise<Store> {
-  return startStore(conf, {
+async function start(conf: StoreConf, { logger, registry, switches, fail }: ServerContext): Promise<Store> {
+  return startStore({
+    ...storeFromFiles(conf, logger),
     logger,
     registry,
     form_with_majority: switches.has(FORM_WITH_MAJORITY),
     onFatal: fail,
   });
+}
+
+async function startAlone(conf: StoreConf, context: ServerContext): Promise<RunningServer> {
+  return serverOf(await start(conf, context), conf);
+}
+
+function serverOf(store: Store, { file }: StoreConf): RunningServer {
+  return {
+    description: store.description,
+    ready: () => store.ready(),
+    advice: async () => describeMissingPeers('store', file, await store.missingPeers()),
+    close: () => store.close(),
+  };
 }
 
 /** Starts the gateway while the store replays its log. If either fails, the process exits. */
@@ -65,9 +78,8 @@ async function startWithApi(conf: StoreConf, api: ApiSettings, context: ServerCo
   ]);
   logger.info({ url: gateway.url }, 'serving the HTTP API');
   return {
+    ...serverOf(store, conf),
     description: `${store.description}, and the HTTP API on ${gateway.url}`,
-    ready: () => store.ready(),
-    advice: () => store.advice(),
     close: () => gateway.close().finally(() => store.close()),
   };
 }

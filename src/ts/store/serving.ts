@@ -1,9 +1,9 @@
 import { performance } from 'node:perf_hooks';
 import type { Logger } from '../common/diagnostics/logger.js';
 import { diskSpace } from '../common/files/disk.js';
+import type { ListenerSettings } from '../common/net/listener_settings.js';
 import { PROCESS_ENVIRONMENT } from '../common/time/environment.js';
 import { every } from '../common/time/periodic.js';
-import type { ServerSettings } from '../config/server/server_conf.js';
 import { assert } from '../errors.js';
 import { readValuePart, readValues } from '../paxos/storage/records.js';
 import type { Running, Serving } from '../replica/replica_server.js';
@@ -44,7 +44,7 @@ const TRANSFER_INTERVAL_MS = 300_000;
 
 /** The components of a store that exist before its log is recovered. */
 export interface ServingOptions {
-  readonly server: ServerSettings;
+  readonly server: ListenerSettings;
   readonly data_dir: string;
   /** The memory that the process may use. */
   readonly memory_bytes: number;

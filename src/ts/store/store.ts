@@ -3,23 +3,23 @@
  * (host/state/), its RPC methods (service.ts, host/admin/) and its background work (serving.ts).
  */
 import { Registry } from 'prom-client';
-import type { Logger } from '../common/diagnostics/logger.js';
 import { formatAddress } from '../common/net/address.js';
 import { LONG_TASKS } from '../common/throttling/turn_budget.js';
-import type { StoreConf } from '../config/server/server_conf.js';
 import type { Condition } from '../ops/admin.js';
 import { configMetrics } from '../ops/config_metrics.js';
 import type { Identity } from '../paxos/bootstrap/identity.js';
 import { bufferScale } from '../replica/buffer_limits.js';
 import { type ProcessOptions, ReplicaServer, type Running } from '../replica/replica_server.js';
+import type { MissingPeer } from '../replica/running_peers.js';
+import type { ReplicaSettings } from '../replica/settings.js';
 import { configStatus } from '../replica/status.js';
 import type { RpcMethod } from '../rpc/server/server.js';
 import type { OwnStore } from '../store_client/queues/connection/direct_calls.js';
 import { MembersService } from './host/admin/members.js';
 import { OperatorService } from './host/admin/operator_service.js';
-import { type OpenConfigSource, StoreConfiguration, watchedFiles } from './host/config/configuration.js';
-import { resolveReplica } from './host/config/identity.js';
+import { StoreConfiguration } from './host/config/configuration.js';
 import { addBodyBytesMax, coreOptions } from './host/config/paxos_options.js';
+import type { OpenSettings, StoreIds } from './host/config/settings.js';
 import { machineMemoryBytes } from './host/memory/limits.js';
 import { QueueService, SEND_BODY_BYTES_MAX } from './host/service.js';
 import { StoreStateMachine } from './host/state/state_machine.js';
@@ -28,21 +28,20 @@ import { indexedItems, RetentionWatch } from './numbered/retention/retention_wat
 import { StoreService } from './service.js';
 import { StoreServing } from './serving.js';
 
-/** The parts that a program supplies if it runs a store without configuration files. */
-export interface Embedding {
+/** Says which replica of which store to run. */
+export interface StoreDefinition extends StoreIds {
+  /** The cluster, the replica number and the number of Paxos groups. The data folder records them for good. */
   readonly identity: Identity;
-  readonly store_id: number;
-  readonly openSource: OpenConfigSource;
-  /** Further RPC methods. */
-  readonly methods?: Readonly<Record<string, RpcMethod>>;
-  /** Further fields of the status page. */
-  readonly status?: () => Readonly<Record<string, unknown>>;
-  /** Called once the log has been replayed. */
-  readonly onRunning?: (running: Running<StoreStateMachine>) => void;
+  /** The name of the topic, for the status page. */
+  readonly topic_name: string;
+  /** The replica's ports and data folder. */
+  readonly replica: ReplicaSettings;
+  /** Supplies what may change while the store runs: its members, the other stores, its limits and its pubs. */
+  readonly openSettings: OpenSettings;
 }
 
 /** Options of {@link startStore}. */
-export interface StoreOptions extends ProcessOptions {
+export interface StoreOptions extends StoreDefinition, ProcessOptions {
   /**
    * The registry for the store's metrics.
    * @default a new registry
@@ -53,25 +52,27 @@ export interface StoreOptions extends ProcessOptions {
    * @default the limit of the container, or else the memory of the machine
    */
   readonly memory_bytes?: number | undefined;
-  /** @default the identity and the configuration in the files that the server file names */
-  readonly embedding?: Embedding;
+  /** Further RPC methods. */
+  readonly methods?: Readonly<Record<string, RpcMethod>>;
+  /** Further fields of the status page. */
+  readonly status?: () => Readonly<Record<string, unknown>>;
+  /** Called once the log has been replayed. */
+  readonly onRunning?: (running: Running<StoreStateMachine>) => void;
 }
 
 /**
  * Starts a store replica. Resolves once it listens and has recovered its log, without waiting for its peers. Rejects
  * with PhxError CONFIG or LOG_*, and leaves nothing running in that case.
  */
-export async function startStore(conf: StoreConf, options: StoreOptions): Promise<Store> {
-  const store = new Store(conf, options);
+export async function startStore(options: StoreOptions): Promise<Store> {
+  const store = new Store(options);
   await store.start();
   return store;
 }
 
 /** One replica of a store. Create it with {@link startStore}. */
 export class Store {
-  readonly #conf: StoreConf;
   readonly #options: StoreOptions;
-  readonly #embedding: Embedding;
   readonly #configuration: StoreConfiguration;
   readonly #service: StoreService;
   readonly #memory_bytes: number;
@@ -85,21 +86,19 @@ export class Store {
   #running: Running<StoreStateMachine> | null = null;
   #direct: OwnStore | undefined;
 
-  constructor(conf: StoreConf, options: StoreOptions) {
-    const { logger } = options;
-    this.#conf = conf;
+  constructor(options: StoreOptions) {
+    const { logger, topic_id, store_id } = options;
     this.#options = options;
     this.#memory_bytes = options.memory_bytes ?? machineMemoryBytes();
-    this.#embedding = options.embedding ?? fromFiles(conf, logger);
     this.#metrics = new StoreMetrics(options.registry ?? new Registry());
     this.#configuration = new StoreConfiguration({
-      openSource: this.#embedding.openSource,
-      own: { ip: conf.server.bind_ip, port: conf.server.port },
-      groups: conf.groups,
+      openSettings: options.openSettings,
+      ids: { topic_id, store_id },
+      groups: options.identity.groups,
       onChange: () => this.#reconfigure(),
     });
     const view = () => this.#configuration.view;
-    configMetrics(this.#metrics.registry, () => this.#configuration.state);
+    configMetrics(this.#metrics.registry, () => this.#configuration.reloads);
     this.#service = new StoreService({ view: view(), metrics: this.#metrics, logger });
     this.#queues = new QueueService(
       (...call) => this.#metrics.replica.answered(...call),
@@ -118,26 +117,26 @@ export class Store {
   /** Called once, by {@link startStore}. */
   async start(): Promise<void> {
     const configuration = this.#configuration;
-    const { identity, store_id, methods } = this.#embedding;
-    const { files, replicas } = configuration;
+    const { identity, topic_id, store_id, replica, methods } = this.#options;
+    const { replicas, settings, tuning } = configuration;
     try {
       this.#replica = await ReplicaServer.start<StoreStateMachine>(
         {
           service: 'store',
-          cluster: { topic_id: files.info.topic_id, id: store_id },
-          conf: this.#conf,
+          cluster: { topic_id, id: store_id },
+          conf: replica,
           identity,
           replicas,
-          rpc_addresses: files.stores.find((store) => store.store_id === store_id)?.addrs ?? [],
-          addressOf: (replica) => configuration.view.addressOf(replica),
-          core: coreOptions(configuration.topic, identity.groups),
+          rpc_addresses: settings.members.map(({ host, port }) => ({ ip: host, port })),
+          addressOf: (peer) => configuration.view.addressOf(peer),
+          core: coreOptions(tuning, identity.groups),
           checkpoints: configuration.liveCheckpointOptions(),
           mastership: () => configuration.mastership,
           get propose_timeout_ms() {
-            return configuration.topic.store_paxos_propose_timeout_ms;
+            return configuration.tuning.propose_timeout_ms;
           },
           buffer_scale: bufferScale(this.#memory_bytes),
-          body_bytes_max: addBodyBytesMax(configuration.topic.items_byte_size_limit),
+          body_bytes_max: addBodyBytesMax(tuning.add_bytes_max),
           body_bytes_max_by_method: {
             Send: SEND_BODY_BYTES_MAX,
             SendControls: SEND_BODY_BYTES_MAX,
@@ -164,7 +163,7 @@ export class Store {
       configuration.close();
       throw error;
     }
-    const { bind_ip: ip, port } = this.#conf.server;
+    const { bind_ip: ip, port } = replica.server;
     const { rpc } = this.#replica;
     if (rpc !== null) this.#direct = this.#queues.direct(rpc, { ip, port, paxos_port: port });
   }
@@ -181,11 +180,11 @@ export class Store {
 
   /** The text that follows "store_main" in the line that is logged at start-up. */
   get description(): string {
-    const { bind_ip, port } = this.#conf.server;
-    const { identity, store_id } = this.#embedding;
-    const { files, replicas } = this.#configuration;
+    const { bind_ip, port } = this.#options.replica.server;
+    const { identity, store_id, topic_name } = this.#options;
+    const { replicas } = this.#configuration;
     const replica = `replica ${identity.replica} of ${replicas.length}`;
-    return `serves store ${store_id} of topic ${files.info.topic_name} on ${formatAddress(bind_ip, port)} (${replica})`;
+    return `serves store ${store_id} of topic ${topic_name} on ${formatAddress(bind_ip, port)} (${replica})`;
   }
 
   /** The port of the admin HTTP server, or null if it is disabled. */
@@ -208,9 +207,9 @@ export class Store {
     return this.#replica?.ready() ?? { ok: false, reason: 'the log is being read' };
   }
 
-  /** Resolves to the commands that start the missing replicas of a new cluster, as lines for the terminal. */
-  async advice(): Promise<string[]> {
-    return this.#replica?.advice() ?? [];
+  /** Resolves to the peers that a new cluster still waits for. */
+  async missingPeers(): Promise<MissingPeer[]> {
+    return this.#replica?.missingPeers() ?? [];
   }
 
   /**
@@ -236,8 +235,8 @@ export class Store {
 
   #serve(running: Running<StoreStateMachine>): StoreServing {
     const serving = new StoreServing(running, {
-      server: this.#conf.server,
-      data_dir: this.#conf.data_dir,
+      server: this.#options.replica.server,
+      data_dir: this.#options.replica.data_dir,
       memory_bytes: this.#memory_bytes,
       configuration: this.#configuration,
       metrics: this.#metrics,
@@ -254,28 +253,20 @@ export class Store {
     this.#operators.serve({ groups: node.groups, mastership: (group) => node.mastership(group), leader_transfers });
     this.#service.serve(serving.replication);
     this.#queues.serve(serving.named_queues);
-    this.#embedding.onRunning?.(running);
+    this.#options.onRunning?.(running);
     return serving;
   }
 
   /** Applies the current configuration. */
   #reconfigure(): void {
     this.#service.view = this.#configuration.view;
-    const { replicas, is_listed } = this.#configuration;
-    this.#running?.node.membership.configure(replicas, is_listed);
+    const { replicas, settings } = this.#configuration;
+    this.#running?.node.membership.configure(replicas, settings.is_listed);
   }
 
   #status(): Readonly<Record<string, unknown>> {
-    const { store_id } = this.#embedding;
-    const { files } = this.#configuration;
-    const topic = { topic_id: files.info.topic_id, topic_name: files.info.topic_name };
-    const config = configStatus(this.#configuration.state);
-    return { ...topic, store_id, config, ...this.#embedding.status?.(), ...this.#serving?.status() };
+    const { topic_id, topic_name, store_id } = this.#options;
+    const config = configStatus(this.#configuration.reloads);
+    return { topic_id, topic_name, store_id, config, ...this.#options.status?.(), ...this.#serving?.status() };
   }
-}
-
-function fromFiles(conf: StoreConf, logger: Logger): Embedding {
-  const { global, files, identity, store_id } = resolveReplica(conf, (line) => logger.warn(line));
-  const own = { ip: conf.server.bind_ip, port: conf.server.port };
-  return { identity, store_id, openSource: watchedFiles(global, files, own, logger) };
 }

@@ -6,10 +6,11 @@
 import test, { type ExecutionContext } from 'ava';
 import { SILENT_LOGGER } from '../../../src/ts/common/diagnostics/logger.js';
 import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';
-import { findStore } from '../../../src/ts/config/server/own_address.js';
+import { ownStore } from '../../../src/ts/config/server/own_address.js';
 import { LeaderBalancer } from '../../../src/ts/replica/leadership/balancer.js';
-import { type MastershipRules, mastershipRules } from '../../../src/ts/replica/leadership/preferred_leader.js';
-import { mastershipSettings } from '../../../src/ts/store/host/config/configuration.js';
+import type { MastershipRules } from '../../../src/ts/replica/leadership/preferred_leader.js';
+import { settingsOf } from '../../../src/ts/store/from_files.js';
+import { leaderRules } from '../../../src/ts/store/host/config/paxos_options.js';
 import { temporaryFolder, topicFile, topicFiles, writeFiles } from '../../config/files.js';
 
 interface Configured {
@@ -31,10 +32,8 @@ function configured(t: ExecutionContext, { topic, sites, store_site }: Configure
     'store.conf': { stores: [store] },
   });
   const files = loadGlobalConfig('global.conf', { base }).requireTopic('small', { file: '', key: '' });
-  return mastershipRules(
-    mastershipSettings(files.topic.topic, findStore(files, '127.0.0.1', 5100)?.store ?? null),
-    groups,
-  );
+  const own = ownStore(files, { ip: '127.0.0.1', port: 5100, paxos_port: 5101 }, '');
+  return leaderRules(settingsOf(files, own.store), groups);
 }
 
 const INTERVAL_MS = 10_000;

@@ -5,6 +5,7 @@ import test, { type ExecutionContext } from 'ava';
 import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';
 import { scanItem } from '../../../src/ts/protocol/add_request.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
+import { settingsOf } from '../../../src/ts/store/from_files.js';
 import { ConfiguredView } from '../../../src/ts/store/host/config/configured_view.js';
 import { TOPIC_ID, testItem } from '../requests.js';
 
@@ -12,7 +13,11 @@ const OWN_ADDRESS = { ip: '127.0.0.1', port: 5200 };
 const addrs = [5100, 5200, 5300].map((port) => ({ ip: OWN_ADDRESS.ip, port, paxos_port: port + 1 }));
 
 /** Pub 1 (groups 1, 2) and pub 2 (group 3) share queues 0-9; pub 2 alone has 20-29. Group 2 is ignored. */
-async function viewOf(t: ExecutionContext, pub_ids: readonly number[], address = OWN_ADDRESS): Promise<ConfiguredView> {
+async function viewOf(
+  t: ExecutionContext,
+  pub_ids: readonly number[],
+  more_queue_infos: readonly object[] = [],
+): Promise<ConfiguredView> {
   const folder = await mkdtemp(join(tmpdir(), 'phxqueue-view-'));
   t.teardown(() => rm(folder, { recursive: true, force: true }));
   const json = (name: string, value: unknown): Promise<void> => writeFile(join(folder, name), JSON.stringify(value));
@@ -29,10 +34,7 @@ async function viewOf(t: ExecutionContext, pub_ids: readonly number[], address =
       store_get_loop_max_time_ms: 7,
       consumer_ignore_consumer_group_ids: [2],
     },
-    queue_infos: [
-      { queue_info_id: 1, ranges: ['0-9'] },
-      { queue_info_id: 2, ranges: ['20-29'] },
-    ],
+    queue_infos: [{ queue_info_id: 1, ranges: ['0-9'] }, { queue_info_id: 2, ranges: ['20-29'] }, ...more_queue_infos],
     pubs: [
       { pub_id: 1, consumer_group_ids: [1, 2], queue_info_ids: [1] },
       { pub_id: 2, consumer_group_ids: [3], queue_info_ids: [1, 2] },
@@ -42,8 +44,9 @@ async function viewOf(t: ExecutionContext, pub_ids: readonly number[], address =
   });
   await json('store.conf', { stores: [{ store_id: 4, addrs, pub_ids }] });
   const files = loadGlobalConfig('global.conf', { base: folder }).topicById(TOPIC_ID);
-  if (files === undefined) throw new Error('the topic is not there');
-  return new ConfiguredView(files, address);
+  const store = files?.stores[0];
+  if (files === undefined || store === undefined) throw new Error('the store is not there');
+  return new ConfiguredView({ topic_id: TOPIC_ID, store_id: store.store_id }, settingsOf(files, store));
 }
 
 test("exposes the topic's limits and the id of its store", async (t) => {
@@ -54,10 +57,18 @@ test("exposes the topic's limits and the id of its store", async (t) => {
   t.is(view.get_loop_max_time_ms, 7);
 });
 
-test('a store whose address is not listed has no id and finds no replica address', async (t) => {
-  const view = await viewOf(t, [], { ip: OWN_ADDRESS.ip, port: 4711 });
-  t.is(view.store_id, null);
-  t.is(view.addressOf({ id: 1, host: OWN_ADDRESS.ip, paxos_port: 5101 }), null);
+test('a queue that two queue_infos list has the pubs and the skip rules of the last one', async (t) => {
+  const view = await viewOf(t, [], [{ queue_info_id: 3, ranges: ['9-10'] }]);
+  const item = scanItem(encode('QItem', testItem('x', { meta: { topic_id: TOPIC_ID, handle_id: 2, uin: 7n } })));
+  const seen = [8, 9].map((queue_id) => [
+    view.isValidQueue(queue_id),
+    view.groupsOf(queue_id),
+    view.skips(item, queue_id, 1),
+  ]);
+  t.deepEqual(seen, [
+    [true, [1, 3], true],
+    [false, [], false],
+  ]);
 });
 
 test('a queue is valid if any pub uses it, whichever pubs the store serves', async (t) => {

@@ -1,27 +1,10 @@
 /** The settings that the loaders in server_conf.ts return. */
-import { isSocketPath } from '../../common/net/address.js';
-import type { ApiTlsSettings, TlsFiles, TlsSettings } from '../../common/net/tls_settings.js';
+import type { ListenerSettings } from '../../common/net/listener_settings.js';
+import type { ApiTlsSettings, TlsFiles } from '../../common/net/tls_settings.js';
 
-/** The address and limits of a server's RPC listener. */
-export interface ServerSettings {
-  /** The address that identifies this server in the topic files. */
-  readonly bind_ip: string;
-  readonly port: number;
-  /**
-   * The address to listen on, for clients and for the other replicas. Defaults to `bind_ip`. A replica without peers
-   * may give the absolute path of a Unix socket, and then opens no TCP port.
-   */
-  readonly listen_ip: string;
+/** The `[Server]`, `[ServerTimeout]` and `[TLS]` sections of a server file. */
+export interface ServerSettings extends ListenerSettings {
   readonly package_name: string;
-  readonly connections_max: number;
-  /** Maximum number of requests in flight. */
-  readonly requests_max: number;
-  /** How long a connection may stay idle or a request may take to arrive. */
-  readonly socket_timeout_ms: number;
-  /** Mutual TLS on the server's ports and on its connections to other servers. By default they use plain text. */
-  readonly tls?: TlsSettings | undefined;
-  /** A second, unencrypted RPC port for C++ clients, which refuses the operator methods. By default there is none. */
-  readonly plain?: { readonly host: string; readonly port: number };
 }
 
 /** The location, level, format and rotation of a server's log. */
@@ -61,11 +44,6 @@ export interface ReplicaConf extends SchedulerConf {
   readonly set_aside_damage: boolean;
   /** Disables syncing, and with it durability. For experiments only. */
   readonly unsafe_no_sync: boolean;
-}
-
-/** Whether one listener of a replica accepts both RPC and Paxos connections. */
-export function sharesPort({ server, paxos_port }: ReplicaConf): boolean {
-  return paxos_port === server.port || isSocketPath(server.listen_ip);
 }
 
 /** The address of a store's HTTP API. Port 0 picks a free one. */

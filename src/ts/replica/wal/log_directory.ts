@@ -9,8 +9,6 @@ import { join, resolve } from 'node:path';
 import type { Logger } from '../../common/diagnostics/logger.js';
 import { fileProblem, syncFolder, systemCode } from '../../common/files/disk.js';
 import { IS_WINDOWS } from '../../common/platform.js';
-import { configError } from '../../config/report.js';
-import type { ReplicaConf } from '../../config/server/server_conf.js';
 import { errorMessage, isCorruption, PhxError } from '../../errors.js';
 import { recordsAfterDamage } from '../../paxos/bootstrap/node_records.js';
 import { appendDurably } from '../../paxos/checkpoint/store.js';
@@ -18,6 +16,7 @@ import type { LogEngine } from '../../wal/engine.js';
 import type { LogFiles } from '../../wal/files.js';
 import { segmentOfName } from '../../wal/format/format.js';
 import { NodeFiles } from '../../wal/node_files.js';
+import type { ReplicaSettings } from '../settings.js';
 import { RESERVE_FILE } from './reserve_file.js';
 
 /** The log's folder within a replica's data folder. */
@@ -43,13 +42,18 @@ export async function markInitialized(data_dir: string): Promise<void> {
  * Creates the data folder if it is missing, private to its owner. `section` is the .conf section to name in the
  * PhxError CONFIG.
  */
-export async function makeDataFolder({ data_dir, file }: ReplicaConf, section: string, logger: Logger): Promise<void> {
+export async function makeDataFolder(
+  { data_dir, file }: ReplicaSettings,
+  section: string,
+  logger: Logger,
+): Promise<void> {
   try {
     const created = await mkdir(data_dir, { recursive: true, mode: 0o700 });
     if (created !== undefined) logger.info({ data_dir: resolve(data_dir) }, 'created the data folder');
   } catch (error) {
     const problem = `${data_dir} cannot be created (${errorMessage(error)})`;
-    throw configError({ file, key: `${section}.DataDirPath` }, problem, 'choose a writable folder');
+    const key = file === undefined ? '' : `${file}: ${section}.DataDirPath: `;
+    throw new PhxError('CONFIG', `${key}${problem}; choose a writable folder`);
   }
 }
 

@@ -1,13 +1,13 @@
 import { join } from 'node:path';
 import type { Logger } from '../../common/diagnostics/logger.js';
 import { diskSpace } from '../../common/files/disk.js';
-import type { ReplicaConf } from '../../config/server/server_conf.js';
 import { type Identity, logIdentity } from '../../paxos/bootstrap/identity.js';
 import { startupCorrectionPolicy } from '../../paxos/repair/entry_repair.js';
 import type { LogEngine } from '../../wal/engine.js';
 import { SEGMENT_BYTES_DEFAULT } from '../../wal/format/format.js';
 import { openLog } from '../../wal/open.js';
 import { LogRepair } from '../../wal/repair/log_repair.js';
+import type { ReplicaSettings } from '../settings.js';
 import { DiskReserve } from './disk_reserve.js';
 import { LOG_FOLDER } from './log_directory.js';
 import { RESERVE_FILE, ReserveFile } from './reserve_file.js';
@@ -29,7 +29,11 @@ export interface OpenLogOptions {
 }
 
 /** Creates the `LogRepair` for the log in a replica's data folder. */
-export function replicaLogRepair({ data_dir }: ReplicaConf, identity: Identity, { logger }: OpenLogOptions): LogRepair {
+export function replicaLogRepair(
+  { data_dir }: ReplicaSettings,
+  identity: Identity,
+  { logger }: OpenLogOptions,
+): LogRepair {
   return new LogRepair({ folder: join(data_dir, LOG_FOLDER), identity: logIdentity(identity), logger });
 }
 
@@ -38,7 +42,7 @@ export function replicaLogRepair({ data_dir }: ReplicaConf, identity: Identity, 
  * `folder`, it corrects flipped bits while the log is opened. Throws LOG_*.
  */
 export async function openReplicaLog(
-  { data_dir, engine, unsafe_no_sync }: ReplicaConf,
+  { data_dir, engine, unsafe_no_sync }: ReplicaSettings,
   identity: Identity,
   folder: string,
   options: OpenLogOptions,

@@ -1,7 +1,7 @@
 import { performance } from 'node:perf_hooks';
 import type { Logger } from '../../common/diagnostics/logger.js';
+import type { ListenerSettings } from '../../common/net/listener_settings.js';
 import { every } from '../../common/time/periodic.js';
-import type { ServerSettings } from '../../config/server/server_conf.js';
 import { repeat } from '../../ops/repeat.js';
 import type { Running } from '../../replica/replica_server.js';
 import { store_events } from '../events.js';
@@ -28,7 +28,7 @@ const RETENTION_WATCH_MS = 1_000;
 
 /** What the background work of numbered queues needs from the rest of the store. */
 export interface NumberedQueuesOptions {
-  readonly server: ServerSettings;
+  readonly server: ListenerSettings;
   readonly configuration: StoreConfiguration;
   readonly metrics: StoreMetrics;
   readonly retention: RetentionWatch;
@@ -98,7 +98,7 @@ export class NumberedQueues {
       every(BACKLOG_MS, () => this.#publishBacklogs()),
       every(RETENTION_WATCH_MS, () => this.#watchRetention()),
       repeat(
-        () => Math.max(1, configuration.topic.store_make_cp_interval_s) * 1_000,
+        () => configuration.tuning.checkpoint_interval_ms,
         () => this.#trim(),
       ),
     ];
@@ -119,13 +119,13 @@ export class NumberedQueues {
 
   #createCursorSync(): CursorSync {
     const { node, machine, fail } = this.#running;
-    const { configuration, logger } = this.#options;
+    const { logger } = this.#options;
     return new CursorSync({
       log: node,
       readCursor: (queue_id, consumer_group) => machine.ensureQueue(queue_id).cursors.of(consumer_group),
       markOf: (queue_id, group) => this.reconciler.markOf(machine.ensureQueue(queue_id), group),
       isReplaying: (queue_id) => machine.ensureQueue(queue_id).cursors.is_replaying,
-      interval_ms: Math.min(CURSOR_SYNC_MAX_MS, Math.max(1, configuration.topic.store_sync_interval_s) * 1_000),
+      interval_ms: CURSOR_SYNC_MAX_MS,
       timers: PROCESS_TIMERS,
       onFailure: (group, error) =>
         logger.warn({ group, error: error.message }, 'cannot replicate acknowledgements; will retry'),
@@ -170,13 +170,13 @@ export class NumberedQueues {
 
   #retentionContext(): RetentionContext {
     const { node, log, machine } = this.#running;
-    const { view, topic } = this.#options.configuration;
+    const { view, tuning } = this.#options.configuration;
     return {
       machine,
       groupsOf: (queue_id) => view.groupsOf(queue_id),
       stranded: this.stranded,
       retained_queues: this.#options.retainedQueues(),
-      limits: retentionLimits(topic, node.groups),
+      limits: retentionLimits(tuning, node.groups),
       appliedThrough: (group) => node.appliedThrough(group),
       now_ms: storeTime({ log: node, machine }),
       low_on_space: log.low_on_space,

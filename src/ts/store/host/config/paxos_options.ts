@@ -1,9 +1,11 @@
-/** Maps the topic's `store_paxos_*` keys to Paxos options. docs/from-files/cpp-compatibility.md covers each key. */
-import { ITEMS_BYTES_MAX, type Topic } from '../../../config/schema.js';
+/** Derives the options of Paxos from a store's settings. */
 import { type CheckpointOptions, DEFAULT_CHECKPOINT_OPTIONS } from '../../../paxos/checkpoint/checkpointer.js';
 import type { CoreOptions } from '../../../paxos/core/types.js';
+import { ITEMS_BYTES_MAX } from '../../../protocol/limits.js';
 import { optionsFor } from '../../../replica/core_options.js';
+import { type MastershipRules, mastershipRules } from '../../../replica/leadership/preferred_leader.js';
 import { SMALL_CHECKPOINT_BYTES } from '../../../wal/engine.js';
+import type { StoreSettings, StoreTuning } from './settings.js';
 
 /** Maximum size of a request without its items and their framing. */
 const ENVELOPE_BYTES_MAX = 64 * 1024;
@@ -18,18 +20,15 @@ export function addBodyBytesMax(items_byte_size_limit: number): number {
   return Math.ceil(1.5 * items_byte_size_limit) + ENVELOPE_BYTES_MAX;
 }
 
-/** Returns the options of the Paxos core for a topic. */
-export function coreOptions(topic: Topic, groups: number): CoreOptions {
-  const { store_paxos_max_hold_threads, store_paxos_batch_count } = topic;
-  const options = optionsFor(topic.store_paxos_master_lease, groups);
-  // Use the absolute limit, not the topic's: delayed items may have been accepted under a higher topic limit.
+/** Returns the options of the Paxos core. */
+export function coreOptions(tuning: StoreTuning, groups: number): CoreOptions {
+  const options = optionsFor(tuning.lease_ms, groups);
+  // Use the absolute limit, not the current one: delayed items may have been accepted under a higher limit.
   const command_bytes_max = addBodyBytesMax(ITEMS_BYTES_MAX) + ENVELOPE_BYTES_MAX;
   return {
     ...options,
     command_bytes_max,
-    // The C++ original lets `store_paxos_max_hold_threads` batches of `store_paxos_batch_count` proposals wait, so the
-    // same number of proposals may wait here.
-    waiting_max: Math.max(1, store_paxos_max_hold_threads) * Math.max(1, store_paxos_batch_count),
+    waiting_max: tuning.proposals_waiting_max,
     waiting_bytes_max: Math.max(options.waiting_bytes_max, command_bytes_max),
   };
 }
@@ -38,12 +37,22 @@ export function coreOptions(topic: Topic, groups: number): CoreOptions {
  * Returns the checkpoint policy, including how much log is kept before a checkpoint. A replica that lags further than
  * that receives the checkpoint instead.
  */
-export function checkpointOptions(topic: Topic, groups: number): CheckpointOptions {
+export function checkpointOptions(tuning: StoreTuning, groups: number): CheckpointOptions {
   return {
     ...DEFAULT_CHECKPOINT_OPTIONS,
-    retained_instances_max: Math.max(0, topic.store_paxos_hold_log_count),
+    retained_instances_max: tuning.retained_instances_max,
     retained_bytes_max: RETAINED_BYTES_MAX / groups,
     // The disk budget asks for the larger ones.
     full_disk_bytes_max: SMALL_CHECKPOINT_BYTES,
   };
+}
+
+/** Returns the rules that spread the leadership of the Paxos groups over the members. */
+export function leaderRules(
+  { members, leaders, preferred_site, tuning }: StoreSettings,
+  groups: number,
+): MastershipRules {
+  const sites = members.map(({ site }) => site);
+  const { balance_interval_s: interval_s, led_percent_max: max_rate } = tuning;
+  return mastershipRules({ sites, leaders, preferred_site, interval_s, max_rate }, groups);
 }

@@ -1,8 +1,7 @@
-import type { TopicFiles } from '../../../config/global_config.js';
-import { servesPub } from '../../../config/topic.js';
 import type { PartitionAddress } from '../../../protocol/messages.js';
 import { isValidName, pubIdOfName } from '../../../protocol/queues/settings.js';
 import type { Topology } from '../../../store_client/queues/connection/connection.js';
+import type { StoreSettings } from './settings.js';
 import type { StoreView } from './store_view.js';
 
 /** A pub from the files, as the catalog shows it. */
@@ -24,13 +23,12 @@ export interface QueueView
   readonly history_bytes_max: number;
 }
 
-/** Builds the view from one load of the topic's files. */
-export function queueView({ topic, stores }: TopicFiles, view: StoreView): QueueView {
-  const pubs = topic.pubs.map(({ pub_id, name, consumer_group_ids }) => {
-    const queue_ids = [...new Set(topic.queuesOf(topic.queueInfoByCount(pub_id, 0)?.queue_info_id ?? 0))];
-    const partitions = stores
-      .filter((store) => servesPub(store, pub_id))
-      .flatMap(({ store_id }) => queue_ids.map((queue_id) => ({ store_id, queue_id })));
+/** Builds the view of one version of the settings. */
+export function queueView({ topology, tuning, numbered }: StoreSettings, view: StoreView): QueueView {
+  const pubs = (numbered?.pubs ?? []).map(({ pub_id, name, consumer_group_ids, first_queue_ids, store_ids }) => {
+    const partitions = store_ids.flatMap((store_id) =>
+      Array.from(first_queue_ids, (queue_id) => ({ store_id, queue_id })),
+    );
     const is_valid = isValidName(name) && pubIdOfName(name) === null;
     return { pub_id, name: is_valid ? name : '', consumer_group_ids, partitions };
   });
@@ -39,8 +37,11 @@ export function queueView({ topic, stores }: TopicFiles, view: StoreView): Queue
     store_id: view.store_id,
     addressOf: (replica) => view.addressOf(replica),
     propose_wait_threshold_ms: view.propose_wait_threshold_ms,
-    history_bytes_max: topic.topic.store_hold_bytes,
-    stores,
+    history_bytes_max: tuning.history_bytes_max,
+    stores: topology.stores,
+    catalog_store: topology.catalog_store,
+    removed_stores: topology.removed_stores,
+    local_catalog: topology.local_catalog,
     pubs,
   };
 }

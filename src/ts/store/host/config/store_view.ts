@@ -1,7 +1,7 @@
-import type { ReplayInfo } from '../../../config/schema.js';
 import type { Replica } from '../../../paxos/replicated_log.js';
 import type { ItemFields } from '../../../protocol/add_request.js';
 import type { ServerAddress } from '../../../replica/leadership/mastership.js';
+import type { ReplayInfo } from './numbered_settings.js';
 
 /** Address of a store. */
 export type StoreAddress = ServerAddress;

@@ -1,10 +1,10 @@
 import { createHash } from 'node:crypto';
 import type { Logger } from '../../../common/diagnostics/logger.js';
 import { every, type Periodic } from '../../../common/time/periodic.js';
-import type { ReplayInfo } from '../../../config/schema.js';
 import { PhxError } from '../../../errors.js';
 import { commandsIn } from '../../../paxos/driver/recovery.js';
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
+import type { ReplayInfo } from '../../host/config/numbered_settings.js';
 import type { ReplayedQueues, StoreView } from '../../host/config/store_view.js';
 import { CommandKind, decodeCommand, encodeCursors } from '../../host/state/command.js';
 import type { StoreStateMachine } from '../../host/state/state_machine.js';

@@ -1,7 +1,7 @@
 import { Counter, Gauge, type Registry } from 'prom-client';
 import type { Logger } from '../../../common/diagnostics/logger.js';
-import type { Topic } from '../../../config/schema.js';
 import { scrapedCounter } from '../../../ops/metrics.js';
+import type { StoreTuning } from '../../host/config/settings.js';
 import type { StoreStateMachine } from '../../host/state/state_machine.js';
 import { type RetentionContext, type RetentionLimits, type RetentionResult, retain } from './retention.js';
 import type { StrandedItems } from './stranded_items.js';
@@ -11,13 +11,13 @@ const LISTED_MAX = 20;
 /** Retention runs early once the indexes have grown by this many entries (about 11 MiB). */
 export const GROWTH_ITEMS_MAX = 1_000_000;
 
-/** Returns the topic's retention limits for each of a store's `groups` Paxos groups. */
-export function retentionLimits(topic: Topic, groups: number): RetentionLimits {
+/** Returns the retention limits for each of a store's `groups` Paxos groups. */
+export function retentionLimits(tuning: StoreTuning, groups: number): RetentionLimits {
   return {
-    retention_instances: Math.max(0, topic.store_paxos_hold_log_count),
-    retention_s: topic.store_hold_s,
-    retention_bytes: topic.store_hold_bytes / groups,
-    unconsumed_retention_s: topic.store_unconsumed_hold_s,
+    retention_instances: tuning.retained_instances_max,
+    retention_s: tuning.retention_s,
+    retention_bytes: tuning.history_bytes_max / groups,
+    unconsumed_retention_s: tuning.unconsumed_retention_s,
   };
 }
 
