@@ -23,7 +23,7 @@ const SUBSYSTEMS: Readonly<Record<string, string>> = {
   producer: 'protocol config rpc store_client',
   consumer: 'protocol config rpc ops store_client lock_client',
   gateway: 'protocol config rpc ops store_client producer backup',
-  serve: 'protocol config wal paxos rpc ops replica store store_client gateway',
+  serve: 'protocol wal paxos rpc ops replica store store_client gateway',
   restore: 'protocol config wal paxos rpc replica store store_client lock serve backup',
   backup: 'protocol rpc',
   sdk: '',
@@ -173,6 +173,21 @@ test('subsystems import only the layers below them', (t) => {
     return !SUBSYSTEMS[subsystem]?.split(' ').includes(target);
   });
   t.deepEqual(forbidden, []);
+});
+
+test('only the start of a store from files knows the configuration files, types included', (t) => {
+  const readers = LOCAL_IMPORTS.filter(({ from, to }) => from.startsWith('store/') && to.startsWith('config/'));
+  t.deepEqual([...new Set(readers.map(({ from }) => from))].sort(), ['store/from_files.ts', 'store/main.ts']);
+  // Nor does `serve` reach them through its store. The loop also visits the files that it adds.
+  const reached = new Set(['serve/node_store.ts']);
+  for (const file of reached) for (const { from, to } of LOCAL_IMPORTS) if (from === file) reached.add(to);
+  t.true(reached.has('store/store.ts') && reached.has('replica/replica_server.ts'), 'the imports were found');
+  t.deepEqual(
+    LOCAL_IMPORTS.filter(
+      ({ from, to }) => reached.has(from) && !from.startsWith('config/') && to.startsWith('config/'),
+    ),
+    [],
+  );
 });
 
 test('sub-folders import only the sibling folders that are listed for them', (t) => {
