@@ -2,6 +2,7 @@
 import type { PlantedMutant } from '../../../support/mutants.js';
 
 const FOLDER = 'store/features/workflows/state';
+const CONTINUE = `${FOLDER}/continue_as_new.js`;
 const [RESTARTS, SIGNALS, WAITS] = [`${FOLDER}/restarts.js`, `${FOLDER}/signals.js`, `${FOLDER}/waits.js`];
 
 /** The simulator of named queues moves nothing, so the simulator of moves must catch this one. */
@@ -24,7 +25,7 @@ export const CONVERSATION_MUTANTS: readonly PlantedMutant[] = [
   {
     name: 'a workflow loses its oldest unread signal when it continues as new',
     violation: /signal skipped:/,
-    changes: [{ file: RESTARTS, from: '.filter(isUnread)', to: '.filter(isUnread).slice(1)' }],
+    changes: [{ file: CONTINUE, from: '.filter(isUnread)', to: '.filter(isUnread).slice(1)' }],
   },
   {
     name: 'a redrive leaves the signals of removed waits read',
@@ -38,14 +39,14 @@ export const CONVERSATION_MUTANTS: readonly PlantedMutant[] = [
       {
         file: RESTARTS,
         from: '[...taken, ...others]',
-        to: '[...taken, ...others, ...others.filter(isUnread).slice(0, 1)]',
+        to: '[...taken, ...others, ...others.filter((each) => each.reader_hash === 0 && !each.is_late).slice(0, 1)]',
       },
     ],
   },
   {
     name: 'a workflow forgets the ids of its signals when it continues as new',
     violation: /signal read twice:/,
-    changes: [{ file: RESTARTS, from: 'sections.awaited.clear(journal);', to: 'sections.signal_ids.clear(journal);' }],
+    changes: [{ file: CONTINUE, from: 'sections.awaited.clear(journal);', to: 'sections.signal_ids.clear(journal);' }],
   },
   {
     name: 'a wait takes the newest signal',
