@@ -50,7 +50,8 @@ export class RestorePause {
         this.#schedules.push({ queue: queue.name, name: schedule.name });
       }
       if (this.#has_catalog) continue;
-      // Only the catalog knows which groups push now, and can pause them, so the partition waits for it (resolver.ts).
+      // Only the catalog knows which groups push now, and can pause them, so the partition waits for it
+      // (cluster/moves/master/resolver.ts).
       const pause_groups = [ANY_PUSHING_GROUP, ...this.#notePushes(queue).map(({ group_id }) => group_id)];
       Object.assign(partitions.placements.ensure({ ...queue, queue_id }), { pause_groups, is_unconfirmed: true });
     }

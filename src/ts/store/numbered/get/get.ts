@@ -111,7 +111,7 @@ export async function getItems(request: GetRequest, dependencies: GetDependencie
   }
   const operation = new GetOperation(request, dependencies);
   // A random Get moves no cursor, so it needs no lock and does not show that the queue's consumer is alive
-  // (coordination/takeovers.ts).
+  // (../coordination/takeovers.ts).
   if (request.random) return operation.run();
   const displaced = takeovers.admit(request, view, now_ms());
   const fenced = displaced ?? (await passFence(request, log, machine, () => checkLeadership(request, dependencies)));

@@ -39,7 +39,7 @@ interface Chunk {
  *
  * Entries are stored in chunks, with cursors and instances relative to the chunk's first entry. An entry takes 20 bytes
  * in the newest chunk. Older chunks are compacted, typically to 11 to 16 bytes per entry. Each chunk also stores the
- * digest (a running hash of cursors and checksums, see digest.ts) of all earlier items, supplied by the caller, so a
+ * digest (a running hash of cursors and checksums, see shared/digest.ts) of all earlier items, supplied by the caller, so a
  * chunk can be verified without reading other entries.
  */
 export class QueueIndex {

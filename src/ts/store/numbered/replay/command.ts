@@ -5,7 +5,7 @@
  *   consumer_group u8, target u64, through u64, epoch u32, items u64, digest 2 x i32)
  *
  * The identity is a hash of the configuration's `replay_infos` entry that caused the replay, and is empty for a replay
- * requested by RPC. retention/absent_groups.ts also uses REPLAY, to record polls and to expire items.
+ * requested by RPC. ../retention/absent_groups.ts also uses REPLAY, to record polls and to expire items.
  */
 import { assert } from '../../../errors.js';
 import type { CommandFormat } from '../../host/state/command_format.js';

@@ -22,7 +22,7 @@ export type ReplayRecord = Pick<ReplayEntry, 'queue_id' | 'consumer_group' | 'ta
 /** The replicated replay history of one Paxos group: the latest replay of each queue and consumer group. */
 export class GroupReplays {
   /**
-   * The hashes of the configuration's `replay_infos` entries that have run, in log order. retention/absent_groups.ts
+   * The hashes of the configuration's `replay_infos` entries that have run, in log order. ../retention/absent_groups.ts
    * also stores `polled:<consumer group>` here, for each consumer group that has polled.
    */
   readonly identities = new Set<string>();
@@ -46,7 +46,7 @@ export class GroupReplays {
     return cursor < (this.#records.get(keyOf(queue_id, consumer_group))?.through ?? CURSOR_NONE);
   }
 
-  /** The cursor up to which an absent consumer group's items have expired, or 0; see retention/absent_groups.ts. */
+  /** The cursor up to which an absent consumer group's items have expired, or 0; see ../retention/absent_groups.ts. */
   expiredThrough(queue_id: number, consumer_group: number): number {
     const record = this.#records.get(keyOf(queue_id, consumer_group));
     return record?.through === CURSOR_NONE ? record.target : CURSOR_NONE;

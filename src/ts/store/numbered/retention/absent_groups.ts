@@ -3,7 +3,7 @@
  *
  * Only a master receives polls (Gets), so only a master can decide that items expire. It replicates that decision by
  * moving the consumer group's cursor past the items. Followers trim by replicated cursors alone. A first poll and an
- * expiry are both written as REPLAY commands (replay/command.ts), because replicas that run an older release can apply
+ * expiry are both written as REPLAY commands (../replay/command.ts), because replicas that run an older release can apply
  * and checkpoint that command:
  *
  *   the group has polled    a REPLAY without entries whose identity is `polled:<consumer group>`
