@@ -107,15 +107,18 @@ export async function drain(urls: readonly string[]): Promise<Contents> {
   const queue = client.queue<string>(QUEUE);
   const drainGroup = async (group: string): Promise<Delivery[]> => {
     const deliveries: Delivery[] = [];
-    const isEmpty = async (): Promise<boolean> => {
-      const messages = await queue.receive({ group, max: 1_000, waitMs: 0, leaseMs: TEST_TIMEOUT_MS });
+    let is_empty = false;
+    const makesProgress = async (): Promise<boolean> => {
+      const messages = await queue.receive({ group, max: 1_000, perKey: 5, waitMs: 0, leaseMs: TEST_TIMEOUT_MS });
       deliveries.push(...messages.map(({ id, key, body }) => ({ id, key, body })));
       await Promise.all(messages.map((message) => message.ack()));
-      if (messages.length > 0) return false;
+      if (messages.length > 0) return true;
       const counts = (await queue.info()).groups.find(({ name }) => name === group);
-      return counts?.ready === 0 && counts.inFlight === 0 && counts.delayed === 0;
+      is_empty = counts?.ready === 0 && counts.inFlight === 0 && counts.delayed === 0;
+      return is_empty;
     };
-    await until(`the group ${group} is empty`, isEmpty, 0);
+    // A long campaign leaves many messages, so the time limit is for each batch.
+    while (!is_empty) await until(`the group ${group} delivers, or is empty`, makesProgress, 0);
     return deliveries;
   };
   try {

@@ -74,7 +74,7 @@ export const COMPARED: Readonly<Record<string, readonly Request[]>> = {
 /** The routes that report on the cluster, the caller or the last minutes. No two replies are alike, so they are only searched. */
 export const SEARCHED: readonly string[] = [
   'getHealth getReadiness getOpenApi whoami openStream getMetrics getStats getQueueStats getQueueCluster listWorkers',
-  'getFeatureLevel getClusterId renewSignIn',
+  'getFeatureLevel getClusterId renewSignIn revokeSignIn',
   'getCluster reconcileCluster listMembers listStores listRelays startCodeFlow finishCodeFlow startDeviceFlow pollDeviceFlow',
 ].flatMap((names) => names.split(' '));
 
