@@ -141,7 +141,8 @@ export class OutOfRangeError extends ApiError {
 
   constructor(field: string, side: 'minimum' | 'maximum', limit: number) {
     super('invalid_argument', `${field} must be at ${side === 'minimum' ? 'least' : 'most'} ${limit}`, field);
-    this.limit = { [side]: limit };
+    // A problem in protobuf can carry only such a number.
+    this.limit = Number.isSafeInteger(limit) && limit >= 0 ? { [side]: limit } : {};
   }
 }
 

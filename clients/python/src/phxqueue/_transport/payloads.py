@@ -45,6 +45,8 @@ PROBLEM = Table(
         "outcome_unknown": Field(7, "bool"),
         "field": Field(8, "text"),
         "down_store": Field(9, "uint"),
+        "minimum": Field(10, "uint"),
+        "maximum": Field(11, "uint"),
         "message_id": Field(16, "text"),
         "message_state": Field(17, "text"),
     }
