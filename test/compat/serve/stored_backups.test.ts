@@ -14,7 +14,7 @@ for (const version of since('0.8.0')) {
     await unpack(backupFiles(version).held, cluster.folder);
     await stores.start();
     for (const queue of QUEUES) t.deepEqual(await receiveBodies(api, queue, 0), []);
-    like(t, await api.call('GET', 'backup/workflows'), { count: QUEUES.length });
+    like(t, await api.call('GET', 'backup/workflows'), { count: 0, waiting_count: QUEUES.length });
     // The release has aborted this message in store 1.
     const [, second] = QUEUES;
     await api.call('POST', `queues/${second}/messages/${contentsOf(version).ids[`${second} cancelled`]}/abort`, {});
