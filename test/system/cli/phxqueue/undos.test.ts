@@ -58,7 +58,7 @@ test.serial('the commands say what an abort undoes, what has been undone, and wh
   const { stdout } = await cli(`message show ${name} ${order.id}`);
   t.regex(stdout, /undone +charge\n.*charge \(undone\): ran.*\n +undo +\S+ charge: ran/s);
   await shipped.postpone();
-  await cli(`message abort ${name} ${shipped.id} --force`);
+  await cli(`message abort ${name} ${shipped.id} --force --yes`);
   t.regex((await cli(`message show ${name} ${shipped.id}`)).stdout, /not undone +charge\n.*charge \(undo skipped\)/s);
 });
 
