@@ -154,7 +154,7 @@ export class SeriesWriter {
     // These notes do not count as work, so wrong settings still end the follower at its first base.
     for (const key of keys)
       await attempts.repeat('destination', signal, () => destination.put(key, Buffer.of(), signal));
-    // The notes of an earlier follower may still be on their way.
+    // The notes of an earlier follower may still be in flight.
     await pause(limits.mark_ms, signal);
     const cluster_id = await findClusterId(this.#options, this.id, first, signal);
     if (cluster_id === null) return;

@@ -104,7 +104,7 @@ function checkCovered(
 }
 
 /**
- * Rejects with PhxError CONFIG if the user may mean another cluster than that of the first candidate. Nobody means a
+ * Rejects with PhxError CONFIG if the user may mean another cluster than that of the first candidate. It ignores a
  * cluster that is empty at its mark.
  */
 export async function checkChoice(

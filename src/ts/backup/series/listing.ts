@@ -121,7 +121,7 @@ export function listSeries(destination: Destination, name: SeriesName, signal?: 
 }
 
 /**
- * Returns a lister for one pass over a list of names. Neighbours in that list share their origins, so it keeps the
+ * Returns a lister for reading a list of names once. Neighbours in that list share their origins, so it keeps the
  * listings of the last series' lineage. Keeping all would take too much memory.
  */
 export function listerOf(destination: Destination, signal?: AbortSignal): SeriesLister {

@@ -18,7 +18,7 @@ import { type FailureLog, isKept } from './failure_log.js';
 import type { Stop } from './stop.js';
 import type { Pending, Waits } from './waits.js';
 
-/** Where a call is on its way from the handler to its outcome. */
+/** The state of a call, from the handler making it to its outcome. */
 export type CallState =
   /** Its name and its place have yet to be checked. */
   | 'new'
@@ -26,7 +26,7 @@ export type CallState =
   | 'admitted'
   /** Its action runs. That of a spawn also sends the children. */
   | 'running'
-  /** The value or the failed attempt of its action is on its way to the server. */
+  /** The value or the failed attempt of its action is being sent to the server. */
   | 'recording'
   /** It waits for a time, a signal, children or the end of a backoff. The message may be suspended for it. */
   | 'pending'
@@ -249,7 +249,7 @@ export class Scheduler {
     return this.#restart;
   }
 
-  /** Lets the handler go on after its `continueAsNew` has failed, and returns that call. */
+  /** Resumes the handler after its `continueAsNew` has failed, and returns that call. */
   cancelRestart(): Restart | undefined {
     const restart = this.#restart;
     this.#restart = undefined;
@@ -273,7 +273,7 @@ export class Scheduler {
     this.#is_leaving = true;
   }
 
-  /** Returns to `active`, or goes on to `stopping` if the lease has ended. */
+  /** Returns to `active`, or changes to `stopping` if the lease has ended. */
   endLeaving(): void {
     assert(this.#is_leaving, 'only a run that is leaving gets a reply to that');
     this.#is_leaving = false;

@@ -1,4 +1,4 @@
-/** The messages of a dead-letter queue that are on their way back to the queue in which they have failed. */
+/** The messages of a dead-letter queue that are being returned to the queue in which they have failed. */
 
 import { Slot } from '../../../queue/feature.js';
 import type { Partition } from '../../../queue/partition.js';
