@@ -184,7 +184,7 @@ export abstract class LeaseGroup {
   abstract purge(): number;
 
   /** Discards some of the messages that became ready at or before `through_ms`, and returns their number. */
-  abstract expire(through_ms: number, steps: StepBudget): number;
+  abstract applyRetention(through_ms: number, steps: StepBudget): number;
 
   abstract encode(writer: SectionWriter): void;
 
@@ -195,7 +195,7 @@ export abstract class LeaseGroup {
   protected abstract redrive(ref: MessageRef): void;
 
   /** Removes a message from the backlog. The caller accounts for it, and removes the partition's reference. */
-  protected abstract withdraw(ref: MessageRef): void;
+  protected abstract removeFromBacklog(ref: MessageRef): void;
 
   protected abstract backlogSum(): MessageSum;
 
@@ -368,16 +368,16 @@ export abstract class LeaseGroup {
    * the partition's references to the message, which the caller removes.
    */
   cancel(id: number, copies: readonly MessageRef[]): boolean {
-    const waiting = this.backlogWith(id, copies);
-    for (const ref of waiting) {
-      this.withdraw(ref);
+    const in_backlog = this.backlogWith(id, copies);
+    for (const ref of in_backlog) {
+      this.removeFromBacklog(ref);
       this.ledger.settle(ref, 'discarded');
     }
     const dead = this.dead.withId(id);
     for (const ref of dead) this.removeDeadLetter(ref, false, 0);
     const delivery = this.unsettled.get(id);
     if (delivery !== undefined) this.settle(delivery, 'discarded');
-    return waiting.length > 0 || dead.length > 0 || delivery !== undefined;
+    return in_backlog.length > 0 || dead.length > 0 || delivery !== undefined;
   }
 
   /** The messages that were settled or are in the group's tables. This must equal `ledger.entered`. */

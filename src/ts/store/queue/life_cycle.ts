@@ -10,7 +10,7 @@
  * |-----------|---------------------------------------------------------|----------------|----------------------------|
  * |           | It is sent.                                             | backlog        | send.ts                    |
  * |           | It is sent with a delay.                                | delayed        | send.ts                    |
- * | delayed   | It falls due.                                           | backlog        | `Partition.releaseDue`     |
+ * | delayed   | It falls due.                                           | backlog        | `Partition.makeDueReady`   |
  * | backlog   | It is the first of its key, and a worker asks.          | in flight      | grant.ts                   |
  * | in flight | Its worker extends the lease.                           | in flight      | `extend` in settle.ts      |
  * |           | Its worker acknowledges it.                             | ended          | `acknowledge`              |
@@ -18,23 +18,23 @@
  * |           | Its worker nacks it with a delay of 0.                  | waiting        | `nack`                     |
  * |           | Its worker releases it, which costs no attempt.         | waiting        | `release`                  |
  * |           | Its worker releases it with a delay.                    | backoff        | `release`                  |
- * |           | Its lease expires, which costs an attempt.              | waiting        | `expire`                   |
- * |           | Its last attempt fails, or its worker rejects it.       | dead           | `nack`, `expire`           |
- * |           | An earlier message of its key loses its lease.          | waiting        | `withdraw`                 |
+ * |           | Its lease expires, which costs an attempt.              | waiting        | `expireLease`              |
+ * |           | Its last attempt fails, or its worker rejects it.       | dead           | `nack`, `expireLease`      |
+ * |           | An earlier message of its key loses its lease.          | waiting        | `takeBack`                 |
  * |           | A feature suspends it, such as a workflow that sleeps.  | backoff        | `interrupt`                |
  * | backoff   | Its time is over, or a feature wakes it.                | waiting        | `endDueTimers`             |
  * | waiting   | It is the first of its key, and a worker asks.          | in flight      | grant.ts                   |
  * |           | The ack of its expired lease arrives before a new one.  | ended          | `acknowledge`              |
  * |           | The worker of its expired lease revives that.           | in flight      | lanes/selection.ts         |
- * |           | That worker never started it. The attempt is refunded. | waiting        | `refundExpiry`             |
+ * |           | That worker never started it. The attempt is refunded.  | waiting        | `refundExpiry`             |
  * | dead      | An operator redrives it.                                | backlog        | lanes/redrives.ts          |
  * |           | An operator redrives it while it blocks its key.        | waiting        | lanes/redrives.ts          |
  * |           | It is dropped, or moves to a dead-letter queue.         | ended          | `removeDeadLetter`         |
  * | ended     | A replay covers it, while it is in the history.         | backlog        | lanes/replay.ts            |
  *
  * A message that is neither dead nor ended also ends if it is purged (purge.ts), cancelled (`Partition.cancel`), older
- * than `retention_ms` (`LaneGroup.expire`) or aborted (aborts.ts). An aborted message that is in flight keeps its lease,
- * and ends when that does.
+ * than `retention_ms` (`LaneGroup.applyRetention`) or aborted (aborts.ts). An aborted message that is in flight keeps its
+ * lease, and ends when that does.
  *
  * The messages of one key stay in order, because only the first of them that has not ended can get a lease. One reply
  * may carry the later ones too. A dead letter normally leaves a *placeholder*, which keeps blocking its key.

@@ -7,7 +7,7 @@
  * the table, for replays and for its status, until a tick removes it (../features/history/).
  *
  * A message with a delay first waits in `delayed`, where no group has it. It moves to `messages` when it falls due
- * (`releaseDue`), and enters the groups that exist at that time.
+ * (`makeDueReady`), and enters the groups that exist at that time.
  *
  * A message has two numbers. Its *position* is its place in a table, and all tables draw their positions from one counter.
  * Its *id* is normally its first position, and never changes. A message gets a new position when it falls due, and a
@@ -404,7 +404,7 @@ export class Partition implements MessageSource {
     return [...earlier.values()];
   }
 
-  /** Frees what deleted groups have used. Ticks then release their messages, and sweep their rows. */
+  /** Frees what deleted groups have used. Ticks then mark their messages as finished, and sweep their rows. */
   #dropGroups(deleted: readonly LeaseGroup[]): void {
     if (deleted.length > 0 && this.settings.stable_keys) this.last_group_deletion = this.end_position;
     for (const { entry } of deleted) this.shares?.forget(entry.group_id);
@@ -479,7 +479,7 @@ export class Partition implements MessageSource {
   }
 
   /** Makes the due messages ready, earliest first, as far as the command's steps go. Later commands do the rest. */
-  releaseDue(now: CommandContext): void {
+  makeDueReady(now: CommandContext): void {
     const { wall_ms } = now;
     const cost = 1 + ENTER_COST * (this.shared?.groups.length ?? 0);
     for (const steps = now.steps(); this.delayed.next_due_ms <= wall_ms && steps.take(cost); ) {

@@ -45,7 +45,7 @@ export function purgeMatching(
   const { delayed } = partition;
   group.replay.catchUp(steps);
   if (group.is_behind) return { count: 0, left_out: 0, next: Math.max(from, 1) };
-  const open = new PositionSet().addAll(group.waiting).addAll(group.taken).addAll(group.unsettled.placeholders);
+  const open = new PositionSet().addAll(group.in_backlog).addAll(group.taken).addAll(group.unsettled.placeholders);
   // The items of a pub have no delays, and their ids are cursors.
   const covers_delayed = purgesDelayed(partition) && partition.queue.pub_id === 0;
   const nextDelayed = (position: number): MessageRef | undefined =>

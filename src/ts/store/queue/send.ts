@@ -35,7 +35,7 @@ export function storeMessage(
   return ref;
 }
 
-/** Whether a new message is delayed. One that is due still waits for the due messages that no command has released yet. */
+/** Whether a new message is delayed. One that is due still waits for the due messages that no command has made ready yet. */
 export function mustWait({ delayed }: Partition, due_ms: number, { wall_ms }: CommandContext): boolean {
   return due_ms > wall_ms || (due_ms > 0 && delayed.next_due_ms <= wall_ms);
 }

@@ -117,12 +117,12 @@ function release({ group, settlement, now }: Request, delivery: Delivery): void 
   const { duration_ms, hold, keeps_first_attempt } = settlement;
   const aborted = group.aborts?.inFlightFrom(delivery);
   group.endLease(delivery, SettleAction.RELEASE);
-  withdrawSuccessors(group, delivery);
+  takeBackSuccessors(group, delivery);
   // The worker usually releases the later messages too, and that should succeed.
   group.revokeSuccessors(delivery, SettleAction.RELEASE);
   // With this flag, the message keeps the time of its first delivery, which a refunded first attempt would erase.
   if (keeps_first_attempt && delivery.attempts === 1) transition(group, delivery, 'take_back');
-  else withdraw(group, delivery);
+  else takeBack(group, delivery);
   if (duration_ms > 0 && hasLanes(now) && !takeExtraRun(group, delivery.id)) {
     transition(group, delivery, 'postpone', now.clock_ms + duration_ms);
     delivery.is_postponed = true;
@@ -146,7 +146,7 @@ function nack({ group, settlement, now, reason, seed }: Request, index: number, 
   // Its batch may have the successors too. Unless the key stays blocked, their worker must say how their leases end.
   const keeps_successors = is_hung && (is_aborted || !group.blocksKey(delivery.ref, refused));
   if (!keeps_successors) {
-    withdrawSuccessors(group, delivery);
+    takeBackSuccessors(group, delivery);
     group.revokeSuccessors(delivery);
   }
   endAborted(group, aborted);
@@ -169,15 +169,15 @@ function nack({ group, settlement, now, reason, seed }: Request, index: number, 
 }
 
 /** Takes back a message whose lease has run out. It is ready again at once, and keeps its lease number for a late ack. */
-function expire(group: LeaseGroup, delivery: Delivery, now: CommandContext): void {
+function expireLease(group: LeaseGroup, delivery: Delivery, now: CommandContext): void {
   const { id } = delivery;
   const aborted = group.aborts?.inFlightFrom(delivery);
-  withdrawSuccessors(group, delivery);
+  takeBackSuccessors(group, delivery);
   endAborted(group, aborted);
   if (aborted?.[0] === id) return;
   // The worker has extended the lease of an earlier message of the key, so this one still waits for its turn.
   if (hasFeature(now.level, 'free_wait_for_key') && delivery.previous !== null) {
-    withdraw(group, delivery);
+    takeBack(group, delivery);
     return;
   }
   delivery.expiries += 1;
@@ -193,7 +193,7 @@ function expire(group: LeaseGroup, delivery: Delivery, now: CommandContext): voi
 export function interrupt(group: LeaseGroup, delivery: Delivery, ending: number, setState: () => void): void {
   const aborted = group.aborts?.inFlightFrom(delivery);
   group.endLease(delivery, ending);
-  withdrawSuccessors(group, delivery);
+  takeBackSuccessors(group, delivery);
   group.revokeSuccessors(delivery, SettleAction.RELEASE);
   delivery.attempts -= 1;
   delivery.overruns = 0;
@@ -208,7 +208,7 @@ export function endDueTimers(group: LeaseGroup, now: CommandContext): void {
   for (const steps = now.steps(); group.next_due_ms <= now.clock_ms && steps.take(); ) {
     const leased = unsettled.in_flight.first;
     if (leased !== undefined && leased.due_ms <= now.clock_ms) {
-      expire(group, leased, now);
+      expireLease(group, leased, now);
       continue;
     }
     const retried = unsettled.backoff.first;
@@ -217,8 +217,8 @@ export function endDueTimers(group: LeaseGroup, now: CommandContext): void {
     else if (retried !== undefined) group.endBackoff(retried);
   }
   while (!now.restore_hold && group.next_wake_ms <= now.wall_ms && now.steps().take()) {
-    const waiting = unsettled.suspended.first;
-    if (waiting !== undefined) unsettled.wake(waiting, now.wall_ms);
+    const suspended = unsettled.suspended.first;
+    if (suspended !== undefined) unsettled.wake(suspended, now.wall_ms);
   }
 }
 
@@ -259,7 +259,7 @@ function refundExpiry(group: LeaseGroup, delivery: Delivery, lease: number): boo
     group.endLease(delivery, SettleAction.RELEASE);
     group.revokeSuccessors(delivery, SettleAction.RELEASE);
     delivery.expiries = Math.max(0, delivery.expiries - 1);
-    withdraw(group, delivery, 'refund');
+    takeBack(group, delivery, 'refund');
     return true;
   }
   // The message has been leased again since. A redrive or a workflow's step may also have reset its attempts, so the
@@ -295,12 +295,12 @@ function endAborted({ aborts }: LeaseGroup, ids: readonly number[] | undefined):
 }
 
 /** The successors keep their lease numbers, so that a late ack can still succeed. `revokeSuccessors` ends that. */
-function withdrawSuccessors(group: LeaseGroup, delivery: Delivery): void {
-  for (let next = delivery.next; next?.state === DeliveryState.IN_FLIGHT; next = next.next) withdraw(group, next);
+function takeBackSuccessors(group: LeaseGroup, delivery: Delivery): void {
+  for (let next = delivery.next; next?.state === DeliveryState.IN_FLIGHT; next = next.next) takeBack(group, next);
 }
 
 /** Takes a message back from its worker without counting the attempt. */
-function withdraw(group: LeaseGroup, delivery: Delivery, name: Transition = 'take_back'): void {
+function takeBack(group: LeaseGroup, delivery: Delivery, name: Transition = 'take_back'): void {
   delivery.attempts -= 1;
   // A workflow's steps reset its attempts, although it has run before.
   if (delivery.attempts === 0 && !group.progressOf(delivery.id)?.has_begun) delivery.first_received_ms = 0;

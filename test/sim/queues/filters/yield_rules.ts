@@ -20,7 +20,7 @@ export function checkYielding(earlier: Yielding, change: Change, reporter: Repor
         yielding.set(key, since ?? before.groups.get(entry.group_id)?.last_lease ?? 0);
       } else if (since !== undefined && lease > since && command.lease?.is_draining === false) {
         reporter.sometimes('a message that has yielded gets a lease');
-        const passed = [...group.refsIn(group.waiting, 0)].find(
+        const passed = [...group.refsIn(group.in_backlog, 0)].find(
           (ref) => tenantOf(ref.lane) === tenantOf(lane) && scheduler.isEligible(ref.lane, ref.position),
         );
         if (passed !== undefined && lease - since <= YIELD_LEASES_MIN && !group.is_behind)

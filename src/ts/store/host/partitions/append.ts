@@ -73,7 +73,7 @@ export function appendMessages(
   dedupIdsOf(partition)?.once.expire(wall_ms - settings.dedup_window_ms, steps);
   const originals = checkSend(state, partition, send, wall_ms);
   // Messages that are already due must not be overtaken by later ones with the same due time.
-  partition.releaseDue(now);
+  partition.makeDueReady(now);
   // A copy of a pub's item has the item's cursor as its id.
   const is_copy = kindOf(send) === 'pub_copy';
   const [ids, replaced]: [number[], number[]] = [[], []];
@@ -149,7 +149,7 @@ export function repeatSend(
 ): void {
   const { ids, duplicates } = stored;
   const conflicts = new Set(stored.conflicts?.map(({ index }) => index));
-  partition.releaseDue(now);
+  partition.makeDueReady(now);
   const replaced: number[] = [];
   for (const [index, message] of send.messages.entries()) {
     if (duplicates[index]) continue;

@@ -77,7 +77,7 @@ function applyLease(lease: LeaseCommand, { partition, partitions, group_id, now 
   const group = partition.group(group_id);
   // The group's timers go first, because they share their steps with the due messages.
   if (partition.has_lanes) endDueTimers(group, now);
-  partition.releaseDue(now);
+  partition.makeDueReady(now);
   endDueTimers(group, now);
   const has_space = partitions.hasSpaceAt(now.level);
   if (lease.children_from === 0) return grantLeases(group, lease, now, has_space);

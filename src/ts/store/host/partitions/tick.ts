@@ -23,13 +23,13 @@ export function tick(partition: Partition, command: TickCommand, now: CommandCon
     endDueTimers(group, now);
     group.scheduler.advance(now.clock_ms);
   }
-  partition.releaseDue(now);
+  partition.makeDueReady(now);
   if (hasFeature(now.level, 'time_resets')) lowerFutureTimes(partition, now.wall_ms, now.steps());
   partition.dedup.expire(now.wall_ms - settings.dedup_window_ms, now.steps());
   dedupIdsOf(partition)?.once.expire(now.wall_ms - settings.dedup_window_ms, now.steps());
   for (const group of groups.values()) {
     endDueTimers(group, now);
-    const count = settings.retention_ms === 0 ? 0 : group.expire(expired_through_ms, now.steps());
+    const count = settings.retention_ms === 0 ? 0 : group.applyRetention(expired_through_ms, now.steps());
     if (count > 0) expired.set(group.entry.name, count);
   }
   for (const { redrives } of partition.lane_groups) if (redrives.hasOutdatedLifts(now.wall_ms)) redrives.forgetLifted();

@@ -26,7 +26,7 @@ const RECORD_COST = 0.05;
 
 /** What the endings use of their group. */
 type Group = LeaseGroup &
-  Pick<LaneGroup, 'waiting' | 'taken' | 'outcomes' | 'last_purge' | 'hasYetToSettle' | 'timedSparse' | 'onSettled'>;
+  Pick<LaneGroup, 'in_backlog' | 'taken' | 'outcomes' | 'last_purge' | 'hasYetToSettle' | 'timedSparse' | 'onSettled'>;
 
 /** The outcomes and the times with which the messages of one group have ended. */
 export class Endings {
@@ -57,7 +57,7 @@ export class Endings {
     const shared = this.#shared;
     const { outcomes } = group;
     const is_redriven = shared.redriven.has(ref.position);
-    shared.release(ref);
+    shared.markFinished(ref);
     // Another delivery of the same message takes the place of a superseded one, and will have the outcome.
     if (outcome === 'superseded') return;
     // A suspended message's own reference has the time at which it last woke, but the history goes by that of the table.
@@ -87,7 +87,7 @@ export class Endings {
       for (const ref of refs) this.finish(ref, 'acknowledged', result);
       return;
     }
-    this.#shared.releaseRun(run, group);
+    this.#shared.markRunFinished(run, group);
     const late = this.#endsInOrder(first) ? refs.find(({ time_ms }) => !this.#endsPromptly(time_ms)) : refs[0];
     if (late !== undefined && this.#keeps_log) {
       this.#log ??= new EndLog();
@@ -209,7 +209,7 @@ export class Endings {
   }
 
   #endsInOrder(position: number): boolean {
-    return position < this.#group.waiting.first && position < this.#group.taken.first;
+    return position < this.#group.in_backlog.first && position < this.#group.taken.first;
   }
 }
 

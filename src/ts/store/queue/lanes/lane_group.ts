@@ -72,7 +72,7 @@ export class LaneGroup extends LeaseGroup {
   /** Null until a purge from feature level 9 on has discarded a message. */
   last_purge: LastPurge | null = null;
   /** The positions of the backlog: the messages that wait for their first lease. Callers only read them. */
-  readonly waiting: PositionSet;
+  readonly in_backlog: PositionSet;
   /** The positions of the unsettled messages, which are in flight or wait for a retry. Callers only read them. */
   readonly taken: PositionSet;
   readonly outcomes = new Outcomes();
@@ -96,7 +96,7 @@ export class LaneGroup extends LeaseGroup {
     this.scheduler = new Scheduler(shared.lanes, settings);
     this.#backlog = new Backlog(source, this, shared, this.scheduler);
     this.#taken_messages = new TakenMessages(this.scheduler, this.#backlog);
-    this.waiting = this.#backlog.positions;
+    this.in_backlog = this.#backlog.positions;
     this.taken = this.#taken_messages.positions;
     this.selection = new Selection(source, this, shared, this.#backlog, this.#taken_messages);
     this.endings = new Endings(source, this, shared);
@@ -111,7 +111,7 @@ export class LaneGroup extends LeaseGroup {
   override get state_bytes(): number {
     return (
       super.state_bytes +
-      this.waiting.bytes +
+      this.in_backlog.bytes +
       this.#taken_messages.state_bytes +
       this.scheduler.state_bytes +
       this.outcomes.state_bytes +
@@ -172,25 +172,25 @@ export class LaneGroup extends LeaseGroup {
 
   settledBefore(): number {
     const unexamined = this.filter?.unexamined.first ?? NONE;
-    return Math.min(this.waiting.first, this.taken.first, unexamined, this.source.messages.last_position + 1);
+    return Math.min(this.in_backlog.first, this.taken.first, unexamined, this.source.messages.last_position + 1);
   }
 
   // Questions about messages.
 
   /** Whether the message at a position is waiting or taken, or is unexamined and will pass the filter. */
   hasYetToSettle(position: number): boolean {
-    return this.waiting.has(position) || this.taken.has(position) || this.replay.willEnter(position);
+    return this.in_backlog.has(position) || this.taken.has(position) || this.replay.willEnter(position);
   }
 
   /** Whether the message at a position must stay out of the history: it is waiting or taken, or may block its key. */
   needs(position: number): boolean {
-    if (this.waiting.has(position) || this.taken.has(position)) return true;
+    if (this.in_backlog.has(position) || this.taken.has(position)) return true;
     return (this.blocked_keys > 0 && this.unsettled.placeholders.has(position)) || this.redrives.isLifted(position);
   }
 
   /** Whether the group `needs` a message from `first` to `last`. */
   needsAny(first: number, last: number): boolean {
-    const sets = [this.waiting, this.taken, this.unsettled.placeholders, this.redrives.lifted?.positions];
+    const sets = [this.in_backlog, this.taken, this.unsettled.placeholders, this.redrives.lifted?.positions];
     return sets.some((set) => set !== undefined && set.countIn(first, last) > 0);
   }
 
@@ -215,7 +215,7 @@ export class LaneGroup extends LeaseGroup {
   }
 
   backlogFrom(position: number): Iterable<MessageRef>[] {
-    return [this.refsIn(this.waiting, position)];
+    return [this.refsIn(this.in_backlog, position)];
   }
 
   *unsettledFrom(position: number): Generator<Delivery> {
@@ -226,15 +226,15 @@ export class LaneGroup extends LeaseGroup {
   }
 
   backlogWith(_id: number, copies: readonly MessageRef[]): MessageRef[] {
-    return copies.filter(({ position }) => this.waiting.has(position) || this.replay.willEnter(position));
+    return copies.filter(({ position }) => this.in_backlog.has(position) || this.replay.willEnter(position));
   }
 
   protected backlogSum(): MessageSum {
-    return this.source.messages.sumOf(this.waiting, RECONCILED_READS_MAX) ?? this.#backlog.sum;
+    return this.source.messages.sumOf(this.in_backlog, RECONCILED_READS_MAX) ?? this.#backlog.sum;
   }
 
   #oldest(among?: PositionSet): MessageRef | undefined {
-    const position = among?.first ?? Math.min(this.waiting.first, this.taken.first);
+    const position = among?.first ?? Math.min(this.in_backlog.first, this.taken.first);
     return position === NONE ? undefined : this.#shared.at(position);
   }
 
@@ -307,7 +307,7 @@ export class LaneGroup extends LeaseGroup {
       this.settle(delivery, outcome);
     }
     // While the group is behind, a replayed message can be both taken and waiting.
-    if (this.waiting.has(ref.position)) {
+    if (this.in_backlog.has(ref.position)) {
       this.#backlog.remove(ref);
       this.ledger.settle(ref, outcome);
       this.endings.finish(ref, outcome, NO_DETAILS);
@@ -325,14 +325,14 @@ export class LaneGroup extends LeaseGroup {
     this.outcomes.clearBulk(ref.position);
   }
 
-  protected withdraw(ref: MessageRef): void {
+  protected removeFromBacklog(ref: MessageRef): void {
     // An unexamined message enters first, so that the ledger counts it both as entered and as settled.
     if (this.replay.willEnter(ref.position)) this.replay.examine(ref.position);
     this.#backlog.remove(ref);
   }
 
   /** Discards the oldest messages without open undos, up to `through_ms`. It ends the leases of those in flight. */
-  expire(through_ms: number, steps: StepBudget): number {
+  applyRetention(through_ms: number, steps: StepBudget): number {
     const removable = removablePositions(this);
     for (let count = 0; ; count += 1) {
       const ref = this.#oldest(removable);
@@ -358,7 +358,7 @@ export class LaneGroup extends LeaseGroup {
    * unfinished replay. The dead letters stay, and `scheduler.clear` keeps the holds.
    */
   dropAll(): PositionSet {
-    const positions = new PositionSet().addAll(this.waiting).addAll(this.taken);
+    const positions = new PositionSet().addAll(this.in_backlog).addAll(this.taken);
     this.#shared.drop(positions);
     this.#shared.drop(this.unsettled.placeholders);
     this.#backlog.clear();

@@ -11,7 +11,7 @@ import type { LaneGroup } from './lane_group.js';
 import type { SharedBacklog } from './shared_backlog.js';
 
 /** What the functions for purged copies use of a group. */
-type PurgedGroup = Pick<LaneGroup, 'waiting' | 'taken' | 'outcomes' | 'isAborted' | 'last_purge'>;
+type PurgedGroup = Pick<LaneGroup, 'in_backlog' | 'taken' | 'outcomes' | 'isAborted' | 'last_purge'>;
 
 /**
  * The positions from `first` on that the replay examines. A purge marks no redriven copy, so they include all of those
@@ -24,7 +24,7 @@ export function purgedCandidates(
   first: number,
 ): PositionSet {
   const positions = new PositionSet().addAll(group.outcomes.bulk.purged).addAll(shared.duplicates(level));
-  positions.deleteAll(group.waiting).deleteAll(group.taken);
+  positions.deleteAll(group.in_backlog).deleteAll(group.taken);
   return positions.intersection(messages.positionsFrom(first));
 }
 
@@ -36,7 +36,7 @@ export function isPurgedCopy(source: MessageSource, group: PurgedGroup, { id, po
   // A replay has delivered the original instead, and its expiry has left the summary as it was.
   const has_expired = copies.some((copy) => group.outcomes.bulk.expired.has(copy.position));
   if (has_expired && hasFeature(source.level, 'exact_replays_of_copies')) return false;
-  return !copies.some((copy) => group.waiting.has(copy.position) || group.taken.has(copy.position));
+  return !copies.some((copy) => group.in_backlog.has(copy.position) || group.taken.has(copy.position));
 }
 
 /** Lets the original stand for a purged copy that has left the table first, because another group has kept the original. */

@@ -75,7 +75,7 @@ export class Redrives {
     const { position } = placeholder;
     this.#taken.skipPlaceholder(position);
     this.#group.unsettled.removePlaceholder(placeholder);
-    this.#shared.release(this.#shared.at(position));
+    this.#shared.markFinished(this.#shared.at(position));
   }
 
   /** Unblocks as many keys as `steps` allows, if the settings no longer block keys. */
@@ -192,7 +192,7 @@ export class Redrives {
   #forgetOne(ref: MessageRef): void {
     this.#lifted?.positions.delete(ref.position);
     if (this.#lifted?.positions.count === 0) this.#lifted = null;
-    this.#shared.release(ref);
+    this.#shared.markFinished(ref);
   }
 
   /** Marks a redriven message as unfinished again. `enter` adds it to the messages that wait for a lease. */

@@ -18,8 +18,8 @@ import { KeyChains } from './key_chains.js';
 import type { LaneGroup } from './lane_group.js';
 import { LaneLists } from './lane_lists.js';
 
-/** The cost in steps of releasing a purged message. */
-const RELEASE_COST = 0.25;
+/** The cost in steps of marking a purged message as finished. */
+const FINISH_COST = 0.25;
 
 /** The indexes of a partition's table, and the division of that table into needed messages and history. */
 export class SharedBacklog {
@@ -32,7 +32,7 @@ export class SharedBacklog {
   /** The references that a redrive has added for one group. */
   readonly redriven = new PositionSet();
   readonly first_copies: FirstCopies;
-  /** The messages of purged and deleted groups, which ticks release a few at a time. */
+  /** The messages of purged and deleted groups, which ticks mark as finished a few at a time. */
   readonly #dropped = new PositionSet();
   readonly #source: MessageSource;
   readonly #messages: MessageTable;
@@ -102,7 +102,7 @@ export class SharedBacklog {
   }
 
   /** Notes that a group has finished with a message, which becomes history unless another group needs it. */
-  release(ref: MessageRef): void {
+  markFinished(ref: MessageRef): void {
     const { position, key_hash } = ref;
     for (const group of this.groups) if (group.needs(position)) return;
     if (!this.needed.delete(position)) return;
@@ -111,10 +111,10 @@ export class SharedBacklog {
     if (key_hash !== 0) this.chains.unlink(position, key_hash);
   }
 
-  /** Like `release`, for messages that the group `by` has needed until now. */
-  releaseRun({ refs, keyed, first, last, sum }: MessageRun, by: LeaseGroup): void {
+  /** Like `markFinished`, for messages that the group `by` has needed until now. */
+  markRunFinished({ refs, keyed, first, last, sum }: MessageRun, by: LeaseGroup): void {
     if (this.#dropped.count > 0 || this.groups.some((group) => group !== by && group.needsAny(first, last))) {
-      for (const ref of refs) this.release(ref);
+      for (const ref of refs) this.markFinished(ref);
       return;
     }
     this.needed.deleteRange(first, last);
@@ -122,7 +122,7 @@ export class SharedBacklog {
     for (const { position, key_hash } of keyed) this.chains.unlink(position, key_hash);
   }
 
-  /** Queues any number of messages for `release`, which `catchUp` then calls a few at a time. */
+  /** Queues any number of messages for `markFinished`, which `catchUp` then calls a few at a time. */
   drop(positions: PositionSet): void {
     this.#dropped.addAll(positions);
   }
@@ -133,10 +133,10 @@ export class SharedBacklog {
     if (!this.groups.some((group) => group.is_behind)) this.chains.dropHints();
     for (const group of this.groups) group.endings.catchUp(steps);
     for (const group of this.groups) group.redrives.unblockKeys(steps);
-    while (this.#dropped.count > 0 && steps.take(RELEASE_COST)) {
+    while (this.#dropped.count > 0 && steps.take(FINISH_COST)) {
       const position = this.#dropped.first;
       this.#dropped.delete(position);
-      this.release(this.at(position));
+      this.markFinished(this.at(position));
     }
   }
 
@@ -146,7 +146,7 @@ export class SharedBacklog {
    */
   remove(ref: MessageRef, is_delayed = false): number {
     const { position, lane } = ref;
-    this.release(ref);
+    this.markFinished(ref);
     this.#messages.remove(position);
     const is_redriven = this.redriven.count > 0 && this.redriven.delete(position);
     this.first_copies.removed(ref, is_redriven);

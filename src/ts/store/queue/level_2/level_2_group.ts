@@ -111,7 +111,7 @@ export class Level2Group extends LeaseGroup {
     return count;
   }
 
-  expire(through_ms: number, steps: StepBudget): number {
+  applyRetention(through_ms: number, steps: StepBudget): number {
     let count = 0;
     for (const delivery of this.unsettled.values()) {
       if (delivery.ref.time_ms > through_ms || !steps.take()) break;
@@ -152,7 +152,7 @@ export class Level2Group extends LeaseGroup {
     this.redriven.append(ref);
   }
 
-  protected withdraw({ position }: MessageRef): void {
+  protected removeFromBacklog({ position }: MessageRef): void {
     this.redriven.remove(position);
   }
 

@@ -26,11 +26,11 @@ export function upgradeGroups(pairs: readonly GroupPair[], messages: MessageTabl
     Object.assign(next, { dead, reasons, leases, ledger });
     copyUnsettled(old, next, shared);
     shared.markNeeded(next.taken);
-    const waiting = messages.positionsFrom(old.next_position).deleteAll(shared.redriven);
-    for (const { position } of old.redriven.from(0)) waiting.add(position);
-    next.replay.enterAll(waiting);
+    const backlog = messages.positionsFrom(old.next_position).deleteAll(shared.redriven);
+    for (const { position } of old.redriven.from(0)) backlog.add(position);
+    next.replay.enterAll(backlog);
     const settled = messages.positionsFrom(0);
-    next.outcomes.bulk.unknown.addAll(settled.deleteAll(waiting).deleteAll(next.taken).deleteAll(shared.redriven));
+    next.outcomes.bulk.unknown.addAll(settled.deleteAll(backlog).deleteAll(next.taken).deleteAll(shared.redriven));
   }
 }
 

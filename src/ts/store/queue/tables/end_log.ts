@@ -22,7 +22,7 @@ export interface End {
 
 /**
  * The order in which one group has finished its messages, and when. Consecutive positions that end at the same time share
- * a run, so a batch of acks usually takes one entry. The history keeps a message until its last end has been released.
+ * a run, so a batch of acks usually takes one entry. The history keeps a message until its last end has been removed.
  */
 export class EndLog {
   /** The positions that have an end in the log. The partition's table has all of them. */
@@ -37,8 +37,8 @@ export class EndLog {
   #recent_page: DataView = new DataView(new ArrayBuffer(0));
   #first_run = 0;
   #end_run = 0;
-  /** The number of ends of the first run that have been released. */
-  #released = 0;
+  /** The number of ends of the first run that have been removed. */
+  #removed = 0;
 
   /** The size with which the log counts against `STATE_BYTES_MAX`. */
   get state_bytes(): number {
@@ -106,14 +106,14 @@ export class EndLog {
   }
 
   /** Removes the oldest end, which must exist. Returns its position if that was its last end, and otherwise 0. */
-  releaseOldest(): number {
+  removeOldest(): number {
     const run = this.#first_run;
-    const position = this.#firstPositionOf(run) + this.#released;
-    const is_last = this.isLast(position, run * RUN_ENDS_MAX + this.#released);
-    this.#released += 1;
-    if (this.#released === this.#lengthOf(run)) {
+    const position = this.#firstPositionOf(run) + this.#removed;
+    const is_last = this.isLast(position, run * RUN_ENDS_MAX + this.#removed);
+    this.#removed += 1;
+    if (this.#removed === this.#lengthOf(run)) {
       this.#first_run += 1;
-      this.#released = 0;
+      this.#removed = 0;
       if (this.#is_empty || offsetOf(this.#first_run) === 0) {
         this.#pages.delete(Math.floor(run / PAGE_RUNS));
         this.#recent_key = -1;
@@ -142,19 +142,19 @@ export class EndLog {
     const start = step > 0 ? Math.max(wanted, this.#first_run) : Math.min(wanted, this.#end_run - 1);
     for (let run = start; run >= this.#first_run && run < this.#end_run; run += step) {
       const [ended_ms, first_position, base] = [this.#timeOf(run), this.#firstPositionOf(run), run * RUN_ENDS_MAX];
-      const [low, high] = [run === this.#first_run ? this.#released : 0, this.#lengthOf(run) - 1];
+      const [low, high] = [run === this.#first_run ? this.#removed : 0, this.#lengthOf(run) - 1];
       const first = step > 0 ? Math.max(low, number - base) : Math.min(high, number - base);
       for (let at = first; at >= low && at <= high; at += step)
         yield { number: base + at, position: first_position + at, ended_ms };
     }
   }
 
-  /** Writes `first run u64 | released u32 | runs u32 | runs x run`, the two sets and the repeated positions. */
+  /** Writes `first run u64 | removed u32 | runs u32 | runs x run`, the two sets and the repeated positions. */
   encode(writer: SectionWriter): void {
     writer.reserve(16);
     writer
       .u64(this.#first_run)
-      .u32(this.#released)
+      .u32(this.#removed)
       .u32(this.#end_run - this.#first_run);
     for (let run = this.#first_run; run < this.#end_run; ) {
       const count = Math.min(this.#end_run - run, PAGE_RUNS - (run % PAGE_RUNS));
@@ -168,7 +168,7 @@ export class EndLog {
 
   /** Fills an empty log. Throws LOG_CORRUPT. */
   decode(reader: SectionReader): void {
-    [this.#first_run, this.#released] = [reader.u64(), reader.u32()];
+    [this.#first_run, this.#removed] = [reader.u64(), reader.u32()];
     this.#end_run = this.#first_run + reader.u32();
     for (let run = this.#first_run; run < this.#end_run; ) {
       const count = Math.min(this.#end_run - run, PAGE_RUNS - (run % PAGE_RUNS));

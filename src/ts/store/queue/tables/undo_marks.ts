@@ -95,10 +95,12 @@ export function hasOpenUndos({ undo_marks }: Owner, id: number): boolean {
 }
 
 /** The positions of a group's waiting and taken messages that have no open undos. It is undefined if that is all of them. */
-export function removablePositions(group: Owner & Record<'waiting' | 'taken', PositionSet>): PositionSet | undefined {
-  const { undo_marks, waiting, taken } = group;
+export function removablePositions(
+  group: Owner & Record<'in_backlog' | 'taken', PositionSet>,
+): PositionSet | undefined {
+  const { undo_marks, in_backlog, taken } = group;
   if (undo_marks === null || undo_marks.open.positions.count === 0) return undefined;
-  const positions = new PositionSet().addAll(waiting).addAll(taken);
+  const positions = new PositionSet().addAll(in_backlog).addAll(taken);
   const { count } = positions;
   return positions.deleteAll(undo_marks.open.positions).count < count ? positions : undefined;
 }

@@ -41,7 +41,7 @@ test('takes less than a byte for each of many consecutive positions that end at 
 
 test('keeps the ends that it gets after it has run empty', (t) => {
   const log = logOf(1);
-  log.releaseOldest();
+  log.removeOldest();
   for (const position of upTo(MANY)) log.add(position, position);
   t.deepEqual(positionsIn(log), upTo(MANY));
 });
@@ -49,7 +49,7 @@ test('keeps the ends that it gets after it has run empty', (t) => {
 test('releases its ends oldest first', (t) => {
   const log = logOf(MANY);
   t.deepEqual(
-    upTo(MANY).map(() => log.releaseOldest()),
+    upTo(MANY).map(() => log.removeOldest()),
     upTo(MANY),
   );
 });
@@ -58,7 +58,7 @@ test('frees a page once all of its ends are released', async (t) => {
   const log = logOf(MANY);
   // A snapshot is a header, and then views of the pages.
   const [, first_page] = partsOf(log).map(({ buffer }) => new WeakRef(buffer));
-  for (const _end of upTo(MANY / 2)) log.releaseOldest();
+  for (const _end of upTo(MANY / 2)) log.removeOldest();
   t.is(first_page && (await countSurvivors([first_page], 0)), 0);
   t.is(log.newest_ms, MANY);
 });
@@ -70,7 +70,7 @@ test('a search by time includes the ends of that time', (t) => {
 
 test('a decoded log has the ends that were not released', (t) => {
   const [log, decoded] = [logOf(MANY), new EndLog()];
-  log.releaseOldest();
+  log.removeOldest();
   decoded.decode(new SectionReader(Buffer.concat(partsOf(log)), 'snapshot'));
   t.deepEqual([...decoded.from(0, 1)], [...log.from(0, 1)]);
 });
@@ -78,14 +78,14 @@ test('a decoded log has the ends that were not released', (t) => {
 test('the end of a forgotten position is released as that of no message', (t) => {
   const log = logOf(2);
   log.forget(1);
-  t.deepEqual([log.releaseOldest(), log.releaseOldest()], [0, 2]);
+  t.deepEqual([log.removeOldest(), log.removeOldest()], [0, 2]);
 });
 
 test('a forgotten position takes no space once its ends are released, however often it has ended', (t) => {
   const log = logOf(1);
   log.add(1, 2);
   log.forget(1);
-  for (const _end of [1, 2]) log.releaseOldest();
+  for (const _end of [1, 2]) log.removeOldest();
   t.is(log.state_bytes, 0);
 });
 

@@ -304,7 +304,7 @@ test('reconciliation notices a message that has vanished from a table, or was sw
   ];
   const faults = [
     ...at_both_levels.flatMap((plant) => [[plant, new Replica()] as const, [plant, level2Replica()] as const]),
-    [(queue: TestQueue) => queue.partition.laneGroup(1).waiting.delete(9), new Replica()] as const,
+    [(queue: TestQueue) => queue.partition.laneGroup(1).in_backlog.delete(9), new Replica()] as const,
     [(queue: TestQueue) => line(queue).redriven.clear(), level2Replica()] as const,
     [(queue: TestQueue) => Object.assign(line(queue), { next_position: 0 }), level2Replica()] as const,
   ];

@@ -21,7 +21,7 @@ export function openMessages(group: LaneGroup): OpenMessage[] {
       // A message whose ack was refused keeps its lease, but its tenant counts it as delayed.
       state: is_slot_freed ? DeliveryState.BACKOFF : state,
     })),
-    ...Array.from(group.refsIn(group.waiting, 0), (ref) => ({ ref, state: DeliveryState.WAITING })),
+    ...Array.from(group.refsIn(group.in_backlog, 0), (ref) => ({ ref, state: DeliveryState.WAITING })),
   ];
   const keys = new Set(blockingDeadLetters(group).map(({ key_hash }) => key_hash));
   return all.map(({ ref, state }, at) => {

@@ -76,7 +76,7 @@ test('a run marks what each filter skips as its single messages do', (t) => {
   for (let sends = 0; sends < 5; sends += 1)
     queue.send(batchOf(180).flatMap(({ body }) => kinds.map((kind) => ({ body, kind, key: kind }))));
   t.deepEqual(
-    groups.map(({ group_id }) => queue.partition.laneGroup(group_id).waiting.count),
+    groups.map(({ group_id }) => queue.partition.laneGroup(group_id).in_backlog.count),
     [1_800, 2_700, 0],
   );
   t.is(queue.partition.unmatched, 1_800);

@@ -164,7 +164,7 @@ function* inOrderOfEnds(
     for (let log = oldestEndLog(partition); log !== undefined; log = oldestEndLog(partition)) {
       if (log.oldest_ms >= before_ms || log.oldest_ms > limits.endedThrough() || !steps.take(RELEASE_COST)) return;
       const ended_ms = log.oldest_ms;
-      const position = log.releaseOldest();
+      const position = log.removeOldest();
       kept ??= keptSets(partition);
       const ref =
         position === 0 || kept.some((set) => set.has(position)) ? undefined : partition.messages.get(position);

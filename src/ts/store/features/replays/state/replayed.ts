@@ -74,7 +74,7 @@ function prepareReplayed(source: MessageSource, group: LaneGroup, ref: MessageRe
   if (!group.hasRedrivenCopy(id)) return;
   steps.take(SEARCH_COST);
   for (const copy of source.copiesOf(id))
-    if (copy.position > position && group.waiting.has(copy.position)) group.discard(copy, 'superseded');
+    if (copy.position > position && group.in_backlog.has(copy.position)) group.discard(copy, 'superseded');
 }
 
 /** With `new_keys`, a replayed workflow is new work: it has no version yet, and nothing to undo. */

@@ -20,7 +20,7 @@ export function markMayHaveRun(partition: Partition, restored_ms: number): void 
     for (const { id } of refs) partition.useSparse().may_have_run.add(id);
   };
   for (const group of partition.shared?.groups ?? []) {
-    mark(group.refsIn(group.waiting, 0));
+    mark(group.refsIn(group.in_backlog, 0));
     mark(group.refsIn(group.taken, 0));
     mark(group.dead.from(0));
     mark(removedFrom(partition, group));

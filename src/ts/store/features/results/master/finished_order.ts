@@ -87,7 +87,7 @@ function* historyPlaces(
       yield { time_ms: ended_ms, cursor: FIRST_END_CURSOR + number, position: is_candidate ? position : 0 };
     }
   }
-  const set = new PositionSet().addAll(index ?? group?.waiting ?? NO_POSITIONS);
+  const set = new PositionSet().addAll(index ?? group?.in_backlog ?? NO_POSITIONS);
   if (index === undefined) set.addAll(ends?.positions ?? NO_POSITIONS);
   else set.deleteAll(ends?.positions ?? NO_POSITIONS);
   for (const { position, time_ms } of partition.messages.select(start.position, step, set, index !== undefined)) {

@@ -181,7 +181,7 @@ for (const [place, leased] of [
   const expire = (through_ms: number, steps: number) => {
     const queue = withFourTimes();
     queue.receive({ max: leased });
-    return { count: queue.group().expire(through_ms, new StepBudget(steps)), queue };
+    return { count: queue.group().applyRetention(through_ms, new StepBudget(steps)), queue };
   };
 
   test(`the messages ${place} expire up to and including a time`, (t) => {
