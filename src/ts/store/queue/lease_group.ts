@@ -176,9 +176,8 @@ export abstract class LeaseGroup {
   /**
    * Rewinds the backlog to a position, and returns the number of messages that this adds to it. Replayed messages
    * that are unsettled lose their leases, because each key must restart from its earliest replayed message.
-   * `renews` means that they get new idempotency keys.
    */
-  abstract rewind(position: number, only_skipped?: boolean, renews?: boolean): number;
+  abstract rewind(position: number): number;
 
   /** Discards the backlog and the unsettled messages, and returns their number. Dead letters stay. */
   abstract purge(): number;

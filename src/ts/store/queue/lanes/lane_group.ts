@@ -376,8 +376,8 @@ export class LaneGroup extends LeaseGroup {
     this.replay.startGroup(at_latest);
   }
 
-  rewind(position: number, only_skipped = false, renews = false): number {
-    return this.replay.rewind(position, only_skipped, renews);
+  rewind(position: number): number {
+    return this.replay.rewind(this.replay.select(position));
   }
 
   /** If the dead letter blocks its key, a redrive returns it to its old place, and a drop frees the key. */

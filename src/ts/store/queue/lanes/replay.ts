@@ -30,6 +30,18 @@ import { isPurgedCopy, purgedCandidates } from './purged.js';
 import type { SharedBacklog } from './shared_backlog.js';
 import type { TakenMessages } from './taken_messages.js';
 
+/** The messages that a replay from a position concerns. */
+export interface ReplaySelection {
+  readonly from: number;
+  readonly only_skipped: boolean;
+  /** The messages that it adds to the backlog, if they pass the filter. */
+  readonly replayed: PositionSet;
+  /** The messages that start from their beginning. With new keys, those in the backlog do so too. */
+  readonly restarted: PositionSet;
+  /** The workflows that it leaves out, because a provider would skip the actions that their undos have reversed. */
+  readonly left_out: PositionSet;
+}
+
 /** The replays of one group. Their progress is stored in its backlog, its taken messages and its filter. */
 export class Replay {
   readonly #source: MessageSource;
@@ -58,44 +70,32 @@ export class Replay {
     }
     // With a filter, each message counts as skipped until it has passed.
     if (at_latest || group.filter !== null) skipped.addAll(this.#replayable(0));
-    if (!at_latest) this.rewind(0, false, false);
+    if (!at_latest) this.rewind(this.select(0));
     // Unlike other replays, this one covers no message that the group has finished.
     group.outcomes.finished_before.clear();
   }
 
-  /** The messages that a replay from a position adds to the backlog, if they pass the filter. */
-  positionsFrom(position: number, only_skipped: boolean, renews = false): PositionSet {
-    const positions = this.#replayable(position).deleteAll(this.#backlog.positions);
-    positions.deleteAll(this.leftOutFrom(position, only_skipped, renews));
-    const { skipped } = this.#group.outcomes.bulk;
-    return only_skipped ? positions.intersection(skipped) : positions;
-  }
-
-  /** The messages that a replay makes start from their beginning. With new keys, those in the backlog do so too. */
-  restartedFrom(position: number, only_skipped: boolean, renews: boolean): PositionSet {
-    return renews && !only_skipped ? this.#replayable(position) : this.positionsFrom(position, only_skipped, renews);
-  }
-
-  /** The workflows that a replay leaves out, because a provider would skip the actions that their undos have reversed. */
-  leftOutFrom(position: number, only_skipped: boolean, renews: boolean): PositionSet {
-    const marked = this.#group.undo_marks?.blocking_replay.positions;
-    if (!marked?.count || only_skipped || renews) return new PositionSet();
-    return marked.intersection(this.#replayable(position));
+  /** Finds the messages of a replay from a position, and changes nothing. `renews` means that they get new idempotency keys. */
+  select(from: number, only_skipped = false, renews = false): ReplaySelection {
+    const { undo_marks, outcomes } = this.#group;
+    const replayable = this.#replayable(from);
+    const marked = only_skipped || renews ? undefined : undo_marks?.blocking_replay.positions;
+    const left_out = marked?.intersection(replayable) ?? new PositionSet();
+    const absent = replayable.without(this.#backlog.positions).deleteAll(left_out);
+    const replayed = only_skipped ? absent.intersection(outcomes.bulk.skipped) : absent;
+    return { from, only_skipped, replayed, restarted: renews && !only_skipped ? replayable : replayed, left_out };
   }
 
   /**
-   * Starts a replay from a position, and returns the number of messages that it has added to the backlog. That is 0 for
-   * a group with a filter, where `catchUp` adds them. `renews` means that the messages get new idempotency keys.
+   * Starts a replay, and returns the number of messages that it has added to the backlog. That is 0 for a group with a
+   * filter, where `catchUp` adds them.
    */
-  rewind(position: number, only_skipped: boolean, renews: boolean): number {
+  rewind({ from, only_skipped, replayed, restarted, left_out }: ReplaySelection): number {
     const group = this.#group;
-    const replayed = this.positionsFrom(position, only_skipped, renews);
-    const restarted = this.restartedFrom(position, only_skipped, renews);
     if (restarted.count === 0) return 0;
-    if (!only_skipped) group.redrives.reblockFrom(position);
+    if (!only_skipped) group.redrives.reblockFrom(from);
     // The queue may get `stable_keys` later.
     if (hasFeature(this.#source.level, 'replay_of_purged')) this.#noteFinished(replayed);
-    const left_out = this.leftOutFrom(position, only_skipped, renews);
     if (left_out.count > 0) this.#source.useSparse().of(group).gaps.addAll(left_out);
     // Finished messages may lie between the skipped ones and the backlog, so the group needs its own chains.
     if (only_skipped) group.filter ??= new KindFilter(this.#source, group);

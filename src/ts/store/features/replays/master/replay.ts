@@ -58,7 +58,7 @@ export async function planReplay(
   const { replay, last_purge } = group;
   const cut = currentCut(partition, context.now(context.paxosGroupOf(target)).wall_ms);
   const oldest_purged = only_purged ? partition.messages.get(replay.purgedFrom(0).first) : undefined;
-  const leftOut = (): number => replay.leftOutFrom(partition.positionSince(since_ms), only_skipped, new_keys).count;
+  const leftOut = (): number => replay.select(partition.positionSince(since_ms), only_skipped, new_keys).left_out.count;
   return {
     is_started: hasRecordForGroup(context, target, change, 'replay'),
     history_cut_by: cut?.limit,
@@ -95,7 +95,7 @@ async function countReplayed(partition: Partition, group: LaneGroup, request: Re
   const { replay, entry, filter, last_purge } = group;
   const from = partition.positionSince(since_ms);
   if (!only_purged) {
-    const replayed = replay.positionsFrom(from, only_skipped, new_keys);
+    const { replayed } = replay.select(from, only_skipped, new_keys);
     return filter === null && !only_skipped
       ? replayed.count
       : estimate(partition, replayed, (ref) => group.accepts(ref));

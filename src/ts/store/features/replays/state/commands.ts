@@ -46,7 +46,6 @@ function applyReplay(
   now: CommandContext,
 ): StepCounts {
   const { only_skipped, renewal } = replay;
-  const renews = renewal !== 0;
   const entered_before = group.ledger.entered.count;
   const from = partition.positionSince(replay.since_ms);
   if (replay.only_purged) {
@@ -60,10 +59,11 @@ function applyReplay(
   // The client has checked this, but a tick may have cut the history since.
   const cut = hasFeature(now.level, 'replay_plans') ? currentCut(partition, now.wall_ms) : null;
   if (cut !== null && replay.since_ms <= cut.ready_ms) throw historyCutError(cut.limit, cut.ended_ms, cut.ready_ms + 1);
-  const left_out = group instanceof LaneGroup ? group.replay.leftOutFrom(from, only_skipped, renews).count : 0;
-  const restarted = group instanceof LaneGroup ? group.replay.restartedFrom(from, only_skipped, renews) : undefined;
-  if (restarted?.count) planRenewal(group, restarted, renewal);
-  const count = group.rewind(from, only_skipped, renews);
+  if (!(group instanceof LaneGroup)) return { count: group.rewind(from), left_out: 0 };
+  const selection = group.replay.select(from, only_skipped, renewal !== 0);
+  if (selection.restarted.count > 0) planRenewal(group, selection.restarted, renewal);
+  const count = group.replay.rewind(selection);
+  const left_out = selection.left_out.count;
   partition.shared?.catchUp(now.steps());
   const { filter, ledger } = group;
   if (filter === null) return { count, left_out };
