@@ -45,7 +45,7 @@ export async function startBackups({ backup, with_peers }: Plan, cluster: ServeC
   const destination = join(cluster.folder, 'backups');
   const follower = await FollowerProcess.create({ cluster, destination });
   follower.start();
-  return new ContinuousBackup(restore, follower, new FolderDestination(destination));
+  return new ContinuousBackup(cluster, restore, follower, new FolderDestination(destination));
 }
 
 function backupFile(cluster: ServeCluster, restore: Restore): Backups {
@@ -78,6 +78,7 @@ function backupFile(cluster: ServeCluster, restore: Restore): Backups {
  * restore may choose a time of the first cluster or of the restored one, because both use one destination.
  */
 class ContinuousBackup implements Backups {
+  readonly #cluster: ServeCluster;
   readonly #restore: Restore;
   readonly #follower: FollowerProcess;
   readonly #destination: FolderDestination;
@@ -87,14 +88,19 @@ class ContinuousBackup implements Backups {
   #from_ms: number | undefined;
   #ends_with_mistake = false;
 
-  constructor(restore: Restore, follower: FollowerProcess, destination: FolderDestination) {
+  constructor(cluster: ServeCluster, restore: Restore, follower: FollowerProcess, destination: FolderDestination) {
+    this.#cluster = cluster;
     this.#restore = restore;
     this.#follower = follower;
     this.#destination = destination;
   }
 
   /** It does not wait for a mark, so that the next one falls into the middle of other work. */
-  async take(): Promise<void> {
+  async take({ random, note }: Operator): Promise<void> {
+    if (random.chance(0.5)) {
+      note('the operator retires the backup, and then starts it again');
+      await this.#retireAndRestart();
+    }
     this.#windows = [];
     this.#from_ms = Date.now();
   }
@@ -141,6 +147,13 @@ class ContinuousBackup implements Backups {
 
   close(): Promise<void> {
     return this.#follower.kill();
+  }
+
+  async #retireAndRestart(): Promise<void> {
+    await this.#follower.untilMarkAfter(0);
+    await this.#follower.kill('SIGTERM');
+    await new Run(PHXQUEUE, ['backup', 'retire', '--url', this.#cluster.url]).succeeded();
+    this.#follower.start();
   }
 
   async #closeWindow(): Promise<void> {
