@@ -49,6 +49,13 @@ const BLOCKING: Wording = [
 export function wordingOf(status: MessageStatus): Wording {
   const { state, outcome, waiting_for, abort_requested, blocks_key, undoing, undos_pending } = status;
   if (blocks_key) return BLOCKING;
+  // Until its worker has stopped, the status does not say whether the abort is forced, and so skips the undos.
+  if (abort_requested && undos_pending && !undoing && state === 'in_flight')
+    return [
+      'Aborting',
+      'warning',
+      'The workflow is asked to stop. It then undoes its steps, unless the abort is forced.',
+    ];
   if (outcome === undefined && (undoing || (abort_requested && undos_pending)))
     return ['Undoing', 'warning', 'The workflow starts no further action, and undoes its steps in reverse order.'];
   if (undoing && state === 'dead')

@@ -21,9 +21,10 @@ browserTest('the timeline shows what an abort would undo, what has been undone, 
   await tab.sees('In the group default, an abort undoes charge.');
   await tab.submit('Abort');
   await tab.confirms('The workflow runs its undos, and then ends.');
-  await tab.seesStatus('Undoing');
+  await tab.seesStatus('Aborting');
   await tab.sees('Undo pending');
   await order.undo();
+  await tab.seesStatus('Undoing');
   await order.step({ name: 'phxqueue:undo:charge' });
   await tab.sees('undo of charge');
   await tab.sees(/^Undone$/);
@@ -45,6 +46,14 @@ browserTest('a forced abort says that the undos were skipped', async (t) => {
   await tab.sees('The undos were skipped. It has not undone charge.');
   await tab.sees('Undo skipped');
   t.notRegex((await tab.page.locator('main').textContent()) ?? '', /Undo pending|yet to undo|would undo/);
+});
+
+browserTest('a forced abort of a running workflow does not show it as undoing', async (t) => {
+  const order = await (await newOrders('running'))();
+  await api('POST', `queues/running/messages/${order.id}/abort`, { force: true });
+  const tab = await Tab.open(t, url(), `queues/running/messages/${order.id}`);
+  await tab.seesStatus('Aborting');
+  t.deepEqual(tab.problems, []);
 });
 
 browserTest('the dialogs say what they have left out, and remove it if the operator asks for that', async (t) => {
