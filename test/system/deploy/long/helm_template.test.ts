@@ -85,7 +85,7 @@ kubernetesTest('each change that kubectl applies over the chart of 0.8.0 replace
   const { kubelet, output } = namespace;
   const set = (values: string) => apply(namespace, `phxqueue ${CHART} ${OWN_SECRETS} --set ${values}`);
   await extractRelease('0.8.0', kubelet.folder);
-  await apply(namespace, `phxqueue ${join(kubelet.folder, CHART)} ${OWN_SECRETS}`);
+  const first_job = await apply(namespace, `phxqueue ${join(kubelet.folder, CHART)} ${OWN_SECRETS}`);
   const jobs: string[] = [];
   for (const values of ['resources.limits.memory=3Gi', 'image.tag=next']) {
     const before = await kubelet.pods(3);
@@ -97,7 +97,7 @@ kubernetesTest('each change that kubectl applies over the chart of 0.8.0 replace
     t.is(await set(values), '');
     jobs.push(job);
     // The Job of an earlier change may still run beside this one.
-    const [hook] = await Promise.all([kubelet.startJob(job), kubelet.startJob('phxqueue-rollout')]);
+    const [hook] = await Promise.all([kubelet.startJob(job), kubelet.startJob(first_job)]);
     for (const [at, pod] of PODS.entries()) {
       await finishDeletion(namespace, `pod/${pod}`);
       await assertEventually(t, () => replacedSince(kubelet, before), PODS.slice(0, at + 1));
