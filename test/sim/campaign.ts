@@ -21,6 +21,7 @@ const OPTIMIZATION_OPTIONS: Readonly<Record<number, { readonly name: string; rea
   11: { name: '--interrupt-budget', usual: 67_584 },
   12: INVOCATION_COUNT,
   13: INVOCATION_COUNT,
+  14: INVOCATION_COUNT,
 };
 
 /** The seeds to run, and callbacks for their results. */
@@ -155,7 +156,7 @@ class Campaign {
  * The V8 flags of a worker. A seed spreads its time over thousands of functions and allocates hundreds of megabytes.
  * With the defaults, the threads of the compiler and the garbage collector use a quarter to half of the CPU time.
  */
-function workerFlags(): string[] {
+export function workerFlags(): string[] {
   const option = OPTIMIZATION_OPTIONS[Number.parseInt(process.versions.v8, 10)];
   return [
     '--min-semi-space-size=64',

@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { parseArgs, promisify } from 'node:util';
 import { CURRENT } from '../../compat/deployment.js';
 import { commitBuild } from '../../compat/release_build.js';
+import { workerFlags } from '../campaign.js';
 
 /** The stored logs of all releases, and the simulators that have named queues. */
 const WORKLOADS = ['logs', 'queues', 'streams', 'moves', 'filters', 'pairs', 'backups', 'marks'];
@@ -42,7 +43,7 @@ for (const workload of chosen.length > 0 ? chosen : WORKLOADS) {
 
 async function record(build: string, args: readonly string[]): Promise<string[]> {
   const options = { cwd: build, maxBuffer: OUTPUT_BYTES_MAX };
-  const { stdout } = await promisify(execFile)(process.execPath, [RECORDER, ...args], options);
+  const { stdout } = await promisify(execFile)(process.execPath, [...workerFlags(), RECORDER, ...args], options);
   return stdout.trimEnd().split('\n');
 }
 
