@@ -61,6 +61,7 @@ export class KindRules {
     const { group_id } = group.entry;
     const was = change.before.groups.get(group_id);
     if (was?.open.has(row.position)) return;
+    if (was?.lifted.has(row.position) && mayBlockAgain(change, was)) return;
     const [cause, has_entered] = [causeOfEntry(change, group, row), group.open.has(row.position)];
     const expected = cause === 'redrive' || (cause !== null && passes(group, row));
     if (has_entered && !expected) this.#reporter.violate('unwanted kind', `${describe(group, row)}, cause: ${cause}`);
@@ -126,6 +127,11 @@ export class KindRules {
       check(`delayed in group ${group.entry.name}`, partition.delayedCount(partition.group(group_id)), delayed);
     }
   }
+}
+
+/** After a purge, a redrive or a replay returns a dead letter to its place in its key, whatever its kind. */
+function mayBlockAgain({ command }: Change, { entry, is_behind }: GroupView): boolean {
+  return is_behind || (command.group_id === entry.group_id && (command.dead_letters ?? command.replay) !== undefined);
 }
 
 /** Why a command offers a message to a group, or null if it does not. */

@@ -25,6 +25,10 @@ export interface GroupView {
   readonly started: ReadonlySet<number>;
   /** The messages that a long replay has not reached yet. */
   readonly unexamined: ReadonlySet<number>;
+  /** The dead letters whose keys a purge has freed. They may block them again. */
+  readonly lifted: ReadonlySet<number>;
+  /** Whether a replay or a redrive has left work for later commands. */
+  readonly is_behind: boolean;
   /** The lease of each message in flight, by id. */
   readonly leases: ReadonlyMap<number, number>;
   readonly last_lease: number;
@@ -87,6 +91,8 @@ export function viewOf(
       last_lease: group.leases.last,
       open: new Set([...rows.keys()].filter((position) => started.has(position) || group.hasYetToSettle(position))),
       unexamined: new Set(group.filter?.unexamined.from(0)),
+      lifted: new Set(group.redrives.lifted?.positions.from(0)),
+      is_behind: group.is_behind,
       leases: new Map(Array.from(unsettled.in_flight.values(), ({ id, lease }) => [id, lease])),
     });
   }
