@@ -1,6 +1,7 @@
 /**
  * `npm run oracle`: checks that a refactoring has changed no result and no snapshot byte of the state machine. It builds
- * an earlier commit, and runs the same seeds and stored logs in both builds. The exit status is 1 for a difference.
+ * an earlier commit, and runs the same seeds and stored logs in both builds. The exit status is 1 for a difference, or
+ * if a seed fails.
  */
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
@@ -16,6 +17,7 @@ const WORKLOADS = ['logs', 'queues', 'streams', 'moves', 'filters', 'pairs', 'ba
 const USAGE = `usage: npm run oracle -- COMMIT [--seeds COUNT] [--from FIRST] [WORKLOAD]...
 WORKLOAD is one of ${WORKLOADS.join(', ')}. The default is all of them, with 20 seeds.`;
 const RECORDER = join('dist', 'test', 'sim', 'oracle', 'record.js');
+const ENDS_WITH_DIGEST = / [0-9a-f]{16,}$/;
 const OUTPUT_BYTES_MAX = 1024 * 1024 * 1024;
 
 const { values, positionals } = parseArgs({
@@ -35,10 +37,11 @@ for (const workload of chosen.length > 0 ? chosen : WORKLOADS) {
   const [expected, actual] = await Promise.all([referenceLines(args), record(CURRENT, args)]);
   const different = expected.filter((line, at) => line !== actual[at]);
   console.log(`${workload}: ${different.length} of ${expected.length} differ`);
-  const [first] = different;
-  if (first === undefined) continue;
-  process.exitCode = 1;
-  await showFirstDifference(workload, first);
+  // A seed that breaks a rule in both builds is no difference, but it ends early.
+  const failed = actual.filter((line) => !ENDS_WITH_DIGEST.test(line));
+  for (const line of failed) console.log(`  failed: ${line}`);
+  if (different.length + failed.length > 0) process.exitCode = 1;
+  if (different[0] !== undefined) await showFirstDifference(workload, different[0]);
 }
 
 async function record(build: string, args: readonly string[]): Promise<string[]> {
