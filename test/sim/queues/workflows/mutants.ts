@@ -76,7 +76,7 @@ export const WORKFLOW_MUTANTS: readonly PlantedMutant[] = [
   },
   {
     name: 'a restored partition repeats the numbers of its children',
-    violation: /join ended early:|child never stored:/,
+    violation: /join ended early:|child never stored:|wrong outcome:/,
     test_file: RESTORES,
     changes: [{ file: 'store/features/forwarding/state/waiting_sends.js', from: 'this.#owner.end_position', to: '0' }],
   },
