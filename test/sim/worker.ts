@@ -16,6 +16,11 @@ export type Report =
 
 // A run creates thousands of errors for rejected proposals. Reports use only messages, so skip the stack traces.
 Error.stackTraceLimit = 0;
+/** The first exception of the current seed that no promise of the run has seen, such as an assertion in a microtask. */
+let uncaught: Error | undefined;
+process.on('uncaughtException', (error) => {
+  uncaught ??= error;
+});
 process.on('message', (job: Job) => {
   void simulate(job).then((report) => process.send?.(report));
 });
@@ -23,8 +28,11 @@ process.on('message', (job: Job) => {
 async function simulate(job: Job): Promise<Report> {
   try {
     const { reached, ...result } = await SIMULATORS[process.argv[2] as SimulatorName].run(job);
+    if (uncaught !== undefined) throw uncaught;
     return { seed: job.seed, failure: null, result, reached: [...reached] };
   } catch (error) {
-    return { seed: job.seed, failure: describeFailure(error) };
+    return { seed: job.seed, failure: describeFailure(uncaught ?? error) };
+  } finally {
+    uncaught = undefined;
   }
 }
