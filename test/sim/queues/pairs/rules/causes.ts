@@ -258,7 +258,12 @@ function checkRepeat(change: Change, was: Job, is: Job | undefined, observer: Ob
     const operation = is_redriven ? 'redrive' : 'replay';
     observer.check(is?.is_open, `a ${operation} delivers its message`, was);
     if (has_grown || was.status?.state !== is?.status?.state) observer.meet(operation, was);
-  } else observer.check(!has_grown, 'nothing repeats without a cause', was);
+  } else observer.check(!has_grown || isDelayedAgain(change, was, is), 'nothing repeats without a cause', was);
+}
+
+/** A group that was created after the purge of a delayed message gets that message once the purge is reversed. */
+function isDelayedAgain({ command }: Change, was: Job, is: Job | undefined): boolean {
+  return command.replay?.only_purged === true && was.status?.outcome === 'skipped' && is?.is_due === false;
 }
 
 /** Whether a command brings a job back from the dead-letter queue. */
