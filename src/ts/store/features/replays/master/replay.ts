@@ -39,7 +39,7 @@ export async function replayGroup(
   const group = partition.laneGroup(target.group_id);
   const renewal = ownRenewalFor(context, target, { new_keys, change });
   const needs_estimate = only_purged || only_skipped || group.filter !== null;
-  const estimated_count = needs_estimate ? await countReplayed(partition, group, request) : 0;
+  const estimated_count = needs_estimate ? (await countReplayed(partition, group, request)).count : 0;
   const command = { since_ms, only_skipped, only_purged, purge_id, estimated_count, renewal, change: record };
   const count = await context.apply(target, 'replay', command);
   return { count, left_out: storedRecord(context, target, record)?.left_out };
@@ -51,14 +51,13 @@ export async function planReplay(
   target: QueueTarget,
   request: ReplayGroupRequest,
 ): Promise<Init<ReplayPlan>> {
-  const { since_ms, only_skipped, only_purged, new_keys, counts, change } = request;
+  const { only_purged, counts, change } = request;
   checkRequest(request);
   const partition = context.partition(target);
   const group = partition.laneGroup(target.group_id);
   const { replay, last_purge } = group;
   const cut = currentCut(partition, context.now(context.paxosGroupOf(target)).wall_ms);
   const oldest_purged = only_purged ? partition.messages.get(replay.purgedFrom(0).first) : undefined;
-  const leftOut = (): number => replay.select(partition.positionSince(since_ms), only_skipped, new_keys).left_out.count;
   return {
     is_started: hasRecordForGroup(context, target, change, 'replay'),
     history_cut_by: cut?.limit,
@@ -69,8 +68,7 @@ export async function planReplay(
     last_purge_ms: last_purge?.began_ms,
     // A message that ends right after it became ready counts from that earlier time.
     is_last_purge_cut: cut !== null && last_purge !== null && cut.ended_ms >= last_purge.began_ms - END_PRECISION_MS,
-    left_out: counts && !only_purged ? leftOut() : 0,
-    count: counts ? await countReplayed(partition, group, request) : 0,
+    ...(counts ? await countReplayed(partition, group, request) : { count: 0, left_out: 0 }),
   };
 }
 
@@ -89,22 +87,27 @@ function checkRequest({ since_ms, only_skipped, only_purged, purge_id, new_keys 
   );
 }
 
-/** The number of messages that a replay brings back, to the backlog or to their delays. */
-async function countReplayed(partition: Partition, group: LaneGroup, request: ReplayGroupRequest): Promise<number> {
+/** Counts the messages that a replay brings back, to the backlog or to their delays, and the workflows that it leaves out. */
+async function countReplayed(
+  partition: Partition,
+  group: LaneGroup,
+  request: ReplayGroupRequest,
+): Promise<{ count: number; left_out: number }> {
   const { since_ms, only_skipped, only_purged, purge_id, new_keys } = request;
   const { replay, entry, filter, last_purge } = group;
   const from = partition.positionSince(since_ms);
   if (!only_purged) {
-    const { replayed } = replay.select(from, only_skipped, new_keys);
-    return filter === null && !only_skipped
-      ? replayed.count
-      : estimate(partition, replayed, (ref) => group.accepts(ref));
+    const { replayed, left_out } = replay.select(from, only_skipped, new_keys);
+    const is_exact = filter === null && !only_skipped;
+    const count = is_exact ? replayed.count : await estimate(partition, replayed, (ref) => group.accepts(ref));
+    return { count, left_out: left_out.count };
   }
-  if (purge_id !== 0 && purge_id !== last_purge?.id) return 0;
+  if (purge_id !== 0 && purge_id !== last_purge?.id) return { count: 0, left_out: 0 };
   const staying = (purge_id !== 0 && last_purge?.earlier) || new PositionSet();
   const delayed_count = partition.sparse?.purged_delays.of(entry.group_id)?.without(staying).count ?? 0;
   const isRestored = ({ position }: MessageRef): boolean => replay.wouldRestore(position);
-  return delayed_count + (await estimate(partition, replay.purgedFrom(from).deleteAll(staying), isRestored));
+  const restored_count = await estimate(partition, replay.purgedFrom(from).deleteAll(staying), isRestored);
+  return { count: delayed_count + restored_count, left_out: 0 };
 }
 
 /** A long replay with a filter takes many commands, but its first one must record the count for a repeated request. */
