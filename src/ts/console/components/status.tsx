@@ -49,7 +49,7 @@ const BLOCKING: Wording = [
 export function wordingOf(status: MessageStatus): Wording {
   const { state, outcome, waiting_for, abort_requested, blocks_key, undoing, undos_pending } = status;
   if (blocks_key) return BLOCKING;
-  // Until its worker has stopped, the status does not say whether the abort is forced, and so skips the undos.
+  // A forced abort skips the undos, but looks like any other abort until the worker has stopped.
   if (abort_requested && undos_pending && !undoing && state === 'in_flight')
     return [
       'Aborting',

@@ -46,7 +46,7 @@ test('keeps the ends that it gets after it has run empty', (t) => {
   t.deepEqual(positionsIn(log), upTo(MANY));
 });
 
-test('releases its ends oldest first', (t) => {
+test('removes its ends oldest first', (t) => {
   const log = logOf(MANY);
   t.deepEqual(
     upTo(MANY).map(() => log.removeOldest()),
@@ -54,7 +54,7 @@ test('releases its ends oldest first', (t) => {
   );
 });
 
-test('frees a page once all of its ends are released', async (t) => {
+test('frees a page once all of its ends are removed', async (t) => {
   const log = logOf(MANY);
   // A snapshot is a header, and then views of the pages.
   const [, first_page] = partsOf(log).map(({ buffer }) => new WeakRef(buffer));
@@ -68,20 +68,20 @@ test('a search by time includes the ends of that time', (t) => {
   like(t, [...log.from(log.numberAt(2), 1)], [{ ended_ms: 2 }, { ended_ms: 3 }]);
 });
 
-test('a decoded log has the ends that were not released', (t) => {
+test('a decoded log has the ends that were not removed', (t) => {
   const [log, decoded] = [logOf(MANY), new EndLog()];
   log.removeOldest();
   decoded.decode(new SectionReader(Buffer.concat(partsOf(log)), 'snapshot'));
   t.deepEqual([...decoded.from(0, 1)], [...log.from(0, 1)]);
 });
 
-test('the end of a forgotten position is released as that of no message', (t) => {
+test('the end of a forgotten position is removed as that of no message', (t) => {
   const log = logOf(2);
   log.forget(1);
   t.deepEqual([log.removeOldest(), log.removeOldest()], [0, 2]);
 });
 
-test('a forgotten position takes no space once its ends are released, however often it has ended', (t) => {
+test('a forgotten position takes no space once its ends are removed, however often it has ended', (t) => {
   const log = logOf(1);
   log.add(1, 2);
   log.forget(1);
