@@ -129,7 +129,7 @@ test('one store of several gets a warning if its feature level rises, or if it i
     }
     return rebuilder.finish().warnings.join();
   };
-  t.regex(await warningsAt(4), /rises from feature level 4.*migrate PostgreSQL's schema/);
+  t.regex(await warningsAt(4), /rises from feature level 4.*migrate PostgreSQL's schema.*spawned children/);
   t.is(await warningsAt(FEATURE_LEVEL_MAX), '');
   t.regex(await warningsAt(FEATURE_LEVEL_MAX, true), /paused.json cannot list it/);
 });

@@ -139,14 +139,16 @@ export class Rebuilder {
 
   /**
    * Warns that the restore raises the feature level. The outbox must be migrated first: otherwise, the rows that a relay
-   * before release 0.8.0 has sent would get new idempotency keys when they are sent again.
+   * before release 0.8.0 has sent would get new idempotency keys when they are sent again. So would the children of
+   * repeated work, if a worker of 0.8.0 has spawned them and one of 1.0 does it again.
    */
   #levelWarnings(): string[] {
     if (!this.#renews || this.#target.service !== 'store' || this.#old_level >= FEATURE_LEVEL_MAX) return [];
     return [
       `The store rises from feature level ${this.#old_level} to ${FEATURE_LEVEL_MAX}. If you use the outbox, migrate ` +
         "PostgreSQL's schema with this release before you start a relay. If you may still roll back, run this " +
-        'command with the older release instead.',
+        'command with the older release instead. If workers of 0.8.0 have spawned children since the backup, let ' +
+        'that release repeat the lost work: a newer worker may give those children other idempotency keys.',
     ];
   }
 

@@ -18,7 +18,8 @@ export type StoredContent = ForwardedContent &
   Partial<Pick<QueueMessage, 'parent'>>;
 
 /** The fields of a record that identify its work. */
-export type StoredIdentity = Pick<QueueMessage, 'has_stable_key' | 'work_id'>;
+export type StoredIdentity = Pick<QueueMessage, 'has_stable_key' | 'work_id'> &
+  Partial<Pick<QueueMessage, 'spawns_by_index'>>;
 
 /** Checks a message against the limits, and returns its size. Throws QueueError. */
 export function checkMessage(message: Init<QueueMessage>): number {

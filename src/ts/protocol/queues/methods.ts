@@ -187,7 +187,6 @@ export const QUEUE_METHODS = {
   InstallPartition: { kind: 'write', request: 'InstallRequest', response: 'CountResponse',
     needs: { fields: { config: [
       { feature: 'new_queue_defaults', when: ({ queue }) => hasNewDefaults(queue?.settings) },
-      { feature: 'identities_by_content', when: ({ queue }) => queue?.has_identities_by_content === true },
       { feature: 'default_order', when: ({ queue }) => hasDefaultOrder(queue?.settings) },
     ] } } },
   ListPartitions: { kind: 'read', request: 'TargetRequest', response: 'PartitionsResponse' },

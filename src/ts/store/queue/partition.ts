@@ -120,6 +120,8 @@ export class Partition implements MessageSource {
   first_hashed_id = Number.POSITIVE_INFINITY;
   /** The messages from this id on were stored while the queue had `stable_keys`. */
   first_stable_id = Number.POSITIVE_INFINITY;
+  /** The messages from this id on were stored at feature level 9. Earlier ones may have spawned children by index. */
+  first_level_9_id = Number.POSITIVE_INFINITY;
   /** With `stable_keys`: the `end_position` when a group was last deleted. It may have handled the messages before it. */
   last_group_deletion = 0;
   /** For a pub: the items up to this cursor were there before a first group that started at the latest. */

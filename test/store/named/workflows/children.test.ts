@@ -275,7 +275,11 @@ test('a restore and a recovery keep the outcomes and signals that came after the
     const [partition] = machine.features(0).partitions.values();
     const group = partition?.group(1);
     like(t, group && workflowsOf(group)?.parentOf(group, 1), { total: 2, acknowledged: 1, failed: 0 });
-    t.is(workflowsOf(group)?.journals.rows.count, 5, 'the spawn, its counts, the join, the result and the signal');
+    t.is(
+      workflowsOf(group)?.journals.rows.count,
+      6,
+      'the spawn, its counts, its use of indexes, the join, the result and the signal',
+    );
     t.false(group?.unsettled.get(1)?.is_suspended, 'the signal has woken the parent');
   }
 });
@@ -389,7 +393,11 @@ test('a restore keeps the result of a child whose parent was replayed between th
   for (let at = 1; at <= log.appliedThrough(0); at += 1)
     machine.apply(0, at, commandsIn(log.value(0, at) as Uint8Array));
   const [partition] = machine.features(0).partitions.values();
-  t.is(workflowsOf(partition)?.journals.rows.count, 4, 'the spawn, its counts, the join and the result');
+  t.is(
+    workflowsOf(partition)?.journals.rows.count,
+    5,
+    'the spawn, its counts, its use of indexes, the join and the result',
+  );
 });
 
 test("an outcome is not discarded because the catalog briefly lacks the parent's queue", async (t) => {

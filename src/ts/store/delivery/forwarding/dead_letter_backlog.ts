@@ -13,6 +13,7 @@ import { workIdOfCopy } from '../../features/identities/master/identities.js';
 import { redrivesOf, renewalOf } from '../../features/identities/state/identities.js';
 import { readLastErrors } from '../../features/results/master/dead_letter_search.js';
 import { readNames } from '../../features/workflows/master/journal_reader.js';
+import { isRunFromBeforeRaise } from '../../features/workflows/state/indexed_runs.js';
 import { workflowsOf } from '../../features/workflows/state/slot.js';
 import { targetOf } from '../../host/context.js';
 import type { LeaseGroup } from '../../queue/lease_group.js';
@@ -61,6 +62,8 @@ export function deadLetterBacklog(tools: BacklogTools, source_partition: Partiti
       const failed_steps = refs.map(({ id }) => workflowsOf(group)?.journals.failedStepOf(group, id));
       const renewals = refs.map(({ id }) => renewalOf(group, id));
       const redrives = refs.map(({ id }) => redrivesOf(group, id));
+      const has_contents = context.hasFeature(context.paxosGroupOf(partition), 'identities_by_content');
+      const are_old_runs = refs.map(({ id }) => has_contents && isRunFromBeforeRaise(partition, group, id));
       const [messages, errors, step_names, target] = await Promise.all([
         reader.read(partition.queue_id, refs).then(decodeRecords),
         readLastErrors(reader, partition, group, refs),
@@ -89,6 +92,7 @@ export function deadLetterBacklog(tools: BacklogTools, source_partition: Partiti
           renewal: death.renewal,
           has_stable_key: stored.has_stable_key,
           work_id: stored.work_id,
+          spawns_by_index: stored.spawns_by_index,
           earlier: earlierOrigins(stored.origin),
           parent: stored.parent,
           retry: partition.sparse?.retries.get(id),
@@ -100,7 +104,9 @@ export function deadLetterBacklog(tools: BacklogTools, source_partition: Partiti
         const send = sends.get(index) ?? { source, messages: [], sequences: [] };
         sends.set(index, send);
         const work_id = workIdOfCopy(partition, name, stored, death);
-        send.messages.push({ work_id, may_have_run: partition.mayHaveRun(id), ...forwardedCopy(stored, origin) });
+        const spawns_by_index = stored.spawns_by_index || are_old_runs[at] === true;
+        const may_have_run = partition.mayHaveRun(id);
+        send.messages.push({ work_id, spawns_by_index, may_have_run, ...forwardedCopy(stored, origin) });
         send.sequences.push(position);
       }
       return { sends: Array.from(sends, ([index, request]) => ({ queue: target, index, request })), removeThrough };

@@ -1,4 +1,5 @@
 /** Completes the messages that an ack or a `continueAsNew` sends, from the record of their sender. */
+import { hasFeature } from '../../../common/queue_api/feature_levels.js';
 import { type FollowUpPlace, followUpId, type Root } from '../../../common/queue_api/identity.js';
 import { decode, type ForwardedMessage, type QueueTarget } from '../../../protocol/messages.js';
 import { BATCH_BYTES_MAX } from '../../../protocol/queues/limits.js';
@@ -6,6 +7,7 @@ import { pickFromRecords } from '../../../protocol/queues/many_headers.js';
 import { NO_REQUEST_FIELDS } from '../../../store_client/queues/settling/ack_sends.js';
 import { contentOf, rootOf } from '../../features/identities/master/identities.js';
 import { renewalOf } from '../../features/identities/state/identities.js';
+import { isRunFromBeforeRaise } from '../../features/workflows/state/indexed_runs.js';
 import { workflowsOf } from '../../features/workflows/state/slot.js';
 import type { QueueContext } from '../../host/context.js';
 import type { RecordReader } from '../../host/record_reader.js';
@@ -25,6 +27,8 @@ export interface FollowUps {
 interface Sender extends Inherited {
   readonly root: Root;
   readonly continuations: number;
+  /** Whether an earlier copy of its follow-ups may have spawned children by index. */
+  readonly is_old_run: boolean;
 }
 
 /**
@@ -56,6 +60,7 @@ export async function prepareFollowUps(
         const place = { cause, continuations, index };
         message.work_id = followUpId(to, { root, group: group.entry.name }, place, contentOf(message));
       }
+      message.spawns_by_index = sender?.is_old_run === true && hasFeature(level, 'identities_by_content');
       message.may_have_run = partition.mayHaveRun(id);
       return withInheritance(send, message, sender, level);
     }),
@@ -71,7 +76,7 @@ async function readSenders(
 ): Promise<Map<number, Sender>> {
   const refs: MessageRef[] = [];
   // The group's state may change while the records are read.
-  const states = new Map<number, { readonly continuations: number; readonly renewal: number }>();
+  const states = new Map<number, Pick<Sender, 'continuations' | 'is_old_run'> & { readonly renewal: number }>();
   for (const id of ids) {
     // The ack of an aborted message may come after its lease has ended.
     const ref = group.unsettled.get(id)?.ref ?? partition.copiesOf(id)[0];
@@ -79,7 +84,8 @@ async function readSenders(
     const journals = workflowsOf(group)?.journals;
     const journal = journals?.get(group, id);
     const continuations = (journal && journals?.continuationsOf(journal)) ?? 0;
-    states.set(id, { continuations, renewal: renewalOf(group, id) });
+    const is_old_run = isRunFromBeforeRaise(partition, group, id);
+    states.set(id, { continuations, is_old_run, renewal: renewalOf(group, id) });
     refs.push(ref);
   }
   const senders = new Map<number, Sender>();
@@ -87,9 +93,10 @@ async function readSenders(
     const part = refs.splice(0, firstRefs(refs, refs.length, BATCH_BYTES_MAX).length);
     const found = await pickFromRecords(await reader.read(partition.queue_id, part), (record, at) => {
       const id = part[at]?.id ?? 0;
-      const { continuations = 0, renewal = 0 } = states.get(id) ?? {};
-      const { tenant, priority } = record;
-      return { id, root: rootOf(partition, id, record, renewal), continuations, tenant, priority };
+      const { continuations = 0, is_old_run = false, renewal = 0 } = states.get(id) ?? {};
+      const { tenant, priority, spawns_by_index } = record;
+      const root = rootOf(partition, id, record, renewal);
+      return { id, root, continuations, is_old_run: is_old_run || spawns_by_index, tenant, priority };
     });
     for (const sender of found) senders.set(sender.id, sender);
   }

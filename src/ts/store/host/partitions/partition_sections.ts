@@ -16,18 +16,24 @@ import { decodeSections, SectionReader, SectionWriter, sectionParts } from '../.
 import type { PartitionSection } from './section.js';
 import { groupSection } from './section.js';
 
-/** The sections by their tags, in the order in which they are decoded. A released tag never changes its layout. */
-const SECTIONS: Readonly<Record<string, PartitionSection>> = {
-  first_stable_id: {
-    isUsed: ({ first_stable_id }) => Number.isFinite(first_stable_id),
-    encode({ first_stable_id }, writer) {
+/** Returns the section of an id that is Infinity until a feature begins. */
+function firstIdSection(field: 'first_stable_id' | 'first_level_9_id'): PartitionSection {
+  return {
+    isUsed: (partition) => Number.isFinite(partition[field]),
+    encode(partition, writer) {
       writer.reserve(8);
-      writer.u64(first_stable_id);
+      writer.u64(partition[field]);
     },
     decode(partition, reader) {
-      partition.first_stable_id = reader.u64();
+      partition[field] = reader.u64();
     },
-  },
+  };
+}
+
+/** The sections by their tags, in the order in which they are decoded. A released tag never changes its layout. */
+const SECTIONS: Readonly<Record<string, PartitionSection>> = {
+  first_stable_id: firstIdSection('first_stable_id'),
+  first_level_9_id: firstIdSection('first_level_9_id'),
   outbox_ids: OUTBOX_SECTIONS.outbox_ids,
   once_ids: ONCE_IDS_SECTION,
   source_verdicts: OUTBOX_SECTIONS.source_verdicts,

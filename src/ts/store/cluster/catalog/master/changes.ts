@@ -63,8 +63,6 @@ export function createQueue(directory: Directory, stores: readonly StoreWeight[]
   checkCapacity(directory.catalog, 1, settings.partitions);
   const partitions = placePartitions(directory.catalog, stores, settings.partitions);
   let entry: QueueEntry = { ...blankEntry(name), state: EntryState.CREATING, settings, partitions };
-  // An older queue never gets this, because a restore from before the change would send its children under other keys.
-  entry.has_identities_by_content = directory.hasFeature('identities_by_content');
   for (const group of new Set(groups ?? [DEFAULT_GROUP]))
     entry = withNewGroup(entry, { ...NEW_GROUP, name: group }, 'groups');
   return entry;

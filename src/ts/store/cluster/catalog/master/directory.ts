@@ -127,6 +127,5 @@ export function blankEntry(name: string): QueueEntry {
     cluster_id: 0,
     created_at_ms: 0,
     updated_at_ms: 0,
-    has_identities_by_content: false,
   };
 }

@@ -44,13 +44,19 @@ export function identityOfSent(
 ): StoredIdentity | undefined {
   if (!getsStableKey(partition, message)) return undefined;
   const work_id = derivedId(partition, from, message, sequence);
-  return work_id === '' ? DIRECT_SEND : { has_stable_key: true, work_id };
+  if (work_id === '') return DIRECT_SEND;
+  const identity = { has_stable_key: true, work_id };
+  return message.spawns_by_index && isForwarded(from) ? { spawns_by_index: true, ...identity } : identity;
+}
+
+function isForwarded({ source, waiting_source }: Provenance): boolean {
+  return source !== '' || waiting_source !== '';
 }
 
 function derivedId({ queue }: Partition, from: Provenance, message: QueueMessage, sequence: number): string {
   if (message.parent?.stable_id) return childId(queue, message.parent.stable_id);
   // Only the forwarding store knows where such a message came from.
-  if (from.source !== '' || from.waiting_source !== '') return message.work_id;
+  if (isForwarded(from)) return message.work_id;
   const source = from.durable_source?.id ?? '';
   const is_relayed = source.startsWith(OUTBOX_SOURCE_PREFIX);
   // The sources of applications may use their numbers again, and any sender may have copied the header.

@@ -146,8 +146,8 @@ async function proposeReturned(context: QueueContext, target: QueueTarget, reque
     const copy = forwardedCopy(message, undefined, origin.sent_at_ms, origin.dedup_id || undefined);
     Object.assign(copy, { origin: previousOrigin(origin), parent: origin.parent });
     if (partition.settings.stable_keys) {
-      const { has_stable_key, work_id } = origin;
-      Object.assign(copy, { has_stable_key, work_id, returned_copy: message.work_id });
+      const { has_stable_key, work_id, spawns_by_index } = origin;
+      Object.assign(copy, { has_stable_key, work_id, spawns_by_index, returned_copy: message.work_id });
     }
     const prepared = prepare(partition, copy, sequence);
     prepared.retry = origin.retry;

@@ -1,4 +1,5 @@
 /** Handles the requests with which the holder of a lease writes to a journal. */
+import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import { childStableId } from '../../../../common/queue_api/identity.js';
 import {
   type ContinueRequest,
@@ -34,6 +35,7 @@ import { checkWaitingSend } from '../../forwarding/master/waiting_send_methods.j
 import { rootOf } from '../../identities/master/identities.js';
 import { renewalOf } from '../../identities/state/identities.js';
 import { checkContinue } from '../state/continue_as_new.js';
+import { hasSpawnedWithoutCounts, isRunFromBeforeRaise } from '../state/indexed_runs.js';
 import { type Moment, repeated, type StepResult } from '../state/journal_writer.js';
 import { workflowsOf } from '../state/slot.js';
 import { checkStart } from '../state/start_records.js';
@@ -242,6 +244,7 @@ function commandOf(request: StepRequest): StepCommand {
     done,
     sends,
     is_recursive: false,
+    lacks_counts: false,
     start_only: request.start_only,
     must_succeed,
     outer_hash: 0,
@@ -280,7 +283,7 @@ async function withParent(
   target: QueueTarget,
   request: StepRequest,
   ref: MessageRef,
-): Promise<Pick<StepCommand, 'sends' | 'is_recursive'>> {
+): Promise<Pick<StepCommand, 'sends' | 'is_recursive' | 'lacks_counts'>> {
   const partition = context.partition(target);
   const { queue, index } = partition;
   const { name, kind, first_index, sends, child_group_id, shares_details, waits_if_dead, body_digests } = request;
@@ -311,8 +314,15 @@ async function withParent(
   const lease_group = partition.group(target.group_id);
   const root = rootOf(partition, ref.id, own, renewalOf(lease_group, ref.id));
   const step = { root, group: group.name, name, version: revisionOf(lease_group, ref.id, name) };
-  const equal_before = queue.has_identities_by_content ? request.equal_before : [];
   const { level } = momentOf(context, target);
+  const has_contents = hasFeature(level, 'identities_by_content');
+  const is_spawn = kind === StepKind.spawn;
+  const lacks_counts = has_contents && is_spawn && request.equal_before.length === 0;
+  const is_by_index =
+    own.spawns_by_index ||
+    isRunFromBeforeRaise(partition, lease_group, ref.id) ||
+    (is_spawn && (lacks_counts || hasSpawnedWithoutCounts(lease_group, ref.id)));
+  const equal_before = is_by_index ? [] : request.equal_before;
   const stable_ids = new Set<string>();
   const children = sends.map((send, at) => {
     const child = decode('QueueMessage', send.record);
@@ -332,15 +342,18 @@ async function withParent(
       key,
       tenant,
     };
-    const stable_id = childStableId(step, send.queue, kind === StepKind.spawn ? spawned : undefined);
+    const stable_id = childStableId(step, send.queue, is_spawn ? spawned : undefined);
     // A provider would take the second of two such children for a repetition.
     checkArgument(!stable_ids.has(stable_id), 'equal_before must differ for children of equal content', 'equal_before');
     stable_ids.add(stable_id);
     child.parent = { ...parent, stable_id };
+    // A replay sends the child again, and its first copy may have spawned by index too.
+    child.spawns_by_index = has_contents && is_by_index;
     child.may_have_run = partition.mayHaveRun(ref.id);
     return withInheritance(send, child, own, level);
   });
-  return { sends: children, is_recursive: sends.every(({ queue_uid }) => ancestor_queues.includes(queue_uid)) };
+  const is_recursive = sends.every(({ queue_uid }) => ancestor_queues.includes(queue_uid));
+  return { sends: children, is_recursive, lacks_counts };
 }
 
 /** How often a workflow has continued as new, and how often redrives have repeated a step since. */

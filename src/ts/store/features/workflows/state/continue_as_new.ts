@@ -9,6 +9,7 @@ import { interrupt } from '../../../queue/settle.js';
 import { CONTINUED } from '../../../queue/tables/lease_numbers.js';
 import { followsRefusedAck } from '../../forwarding/state/ack_with_sends.js';
 import { waitingSendsOf } from '../../forwarding/state/waiting_sends.js';
+import { indexedRunsOf, keepIndexedRuns } from './indexed_runs.js';
 import { isUnread } from './journal_rows.js';
 import {
   type Admitted,
@@ -58,6 +59,7 @@ export function applyContinue(
   const { workflows, journal } = writer;
   const { entries, sections } = workflows.journals;
   if (partition.settings.stable_keys) noteEndOfRun(workflows.journals, journal);
+  keepIndexedRuns(workflows.journals, journal, indexedRunsOf(partition, workflows.journals, journal));
   entries.rewrite(journal, entries.signalsOf(journal).filter(isUnread));
   sections.awaited.clear(journal);
   sections.started.clear(journal);

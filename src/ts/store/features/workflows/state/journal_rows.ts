@@ -161,6 +161,9 @@ const STARTED = { name_hash: 'key_hash', version: 'id', ...LOCATION } as const;
 /** The version under which the workflow began (versions.ts). */
 const VERSION = { version: 'id' } as const;
 
+/** From level 9: how many of the workflow's first runs spawn by index, for each of two reasons (indexed_runs.ts). */
+const INDEXED_RUNS = { before_raise: 'id', without_counts: 'lane' } as const;
+
 /** Exists for a child whose worker has said under this lease that its dead letter will be no refusal. */
 const EXHAUSTED = { lease: 'id' } as const;
 
@@ -242,6 +245,7 @@ export function sectionsOf(rows: MessageTable) {
     version: new Section(rows, VERSION, AFTER_CHILDREN + 9),
     exhausted: new Section(rows, EXHAUSTED, AFTER_CHILDREN + 10),
     redriven_children: new Section(rows, REDRIVEN_CHILDREN, AFTER_CHILDREN + 11),
+    indexed_runs: new Section(rows, INDEXED_RUNS, AFTER_CHILDREN + 12),
     /** This section fills a range of its own, which a replay passes on to the next journal. */
     repeats: new Section(rows, REPEAT, 0, JOURNAL_POSITIONS),
     awaited: new Section(rows, AWAITED, AFTER_CHILDREN + 100, AWAITED_SIGNALS_MAX),

@@ -18,6 +18,7 @@ import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import { CaughtAborts } from './aborts.js';
 import { ChildLifecycle } from './child_lifecycle.js';
 import { Children } from './children.js';
+import { indexedRunsOf, keepIndexedRuns } from './indexed_runs.js';
 import { isUnread, type JournalNumber } from './journal_rows.js';
 import { type Journal, Journals, Phase } from './journals.js';
 import { KeptHistory } from './kept_history.js';
@@ -223,12 +224,14 @@ export class Workflows {
     const journal = journals.get(group, id);
     const marks = undos.marksOf(journal);
     const version = lastingVersionOf(journals, group, journal);
+    const indexed_runs = journal && indexedRunsOf(this.#partition, journals, journal);
     journals.clear(group, id);
     this.signal_reads.onChange?.(id);
     if (journal !== undefined) this.detachParent(journal);
-    if (marks === undefined && version === undefined) return;
+    if (marks === undefined && version === undefined && indexed_runs === undefined) return;
     const successor = journals.get(group, id) ?? journals.create(id);
     keepVersion(journals, successor, version);
+    keepIndexedRuns(journals, successor, indexed_runs);
     journals.save(group, successor);
     if (marks !== undefined) undos.save(group, successor, marks);
   }

@@ -10,6 +10,7 @@ import type { Partition } from '../../../queue/partition.js';
 import { NO_RECORD } from '../../../queue/tables/row_table.js';
 import { waitingSendsOf } from '../../forwarding/state/waiting_sends.js';
 import { stopCatching } from './abort_requests.js';
+import { noteSpawnWithoutCounts } from './indexed_runs.js';
 import { type Entry, inFinishedOrder } from './journal_rows.js';
 import {
   type Admitted,
@@ -93,6 +94,8 @@ export function applyStep(
   const writer = new JournalWriter(partition, group, step, command);
   const stored = kind === StepKind.run ? 0 : (earlier?.total ?? 0);
   if (sends.length > 0) addChildren(partition, writer, group, { ...command, sends }, stored, now);
+  if (sends.length > 0 && command.lacks_counts)
+    noteSpawnWithoutCounts(partition, writer.workflows.journals, writer.journal);
   const is_open = kind === StepKind.invoke || (kind === StepKind.spawn && !command.done);
   const deadline_ms = earlier?.time_ms ?? (timeout_ms < 0 ? Number.POSITIVE_INFINITY : now.wall_ms + timeout_ms);
   const time_ms = is_open ? deadline_ms : now.wall_ms;
