@@ -6,6 +6,7 @@ import { MUTANTS as MOVES } from './moves/mutants.js';
 import { CONVERSATION_MUTANTS, SIGNAL_LOST_IN_MOVE } from './queues/conversations/mutants.js';
 import { FILTER_MUTANTS } from './queues/filters/mutants.js';
 import { MUTANTS as QUEUES } from './queues/mutants.js';
+import { PAIR_MUTANTS } from './queues/pairs/mutants.js';
 import { STREAM_MUTANTS } from './queues/streams/mutants.js';
 import { UNDO_MUTANTS } from './queues/undos/mutants.js';
 import { WORKFLOW_MUTANTS } from './queues/workflows/mutants.js';
@@ -28,6 +29,7 @@ export const MUTANT_SETS: readonly {
   { simulator: 'streams', seeds_max: 200, mutants: STREAM_MUTANTS },
   { simulator: 'moves', seeds_max: 200, mutants: [...MOVES, SIGNAL_LOST_IN_MOVE] },
   { simulator: 'filters', seeds_max: 200, mutants: FILTER_MUTANTS },
+  { simulator: 'pairs', seeds_max: 200, mutants: PAIR_MUTANTS },
   { simulator: 'backups', seeds_max: 200, mutants: BACKUP_MUTANTS },
   { simulator: 'marks', seeds_max: 200, mutants: MARK_MUTANTS },
 ];
