@@ -95,10 +95,11 @@ export class Sending {
     const is_relayed = request.durable_source?.id.startsWith(OUTBOX_SOURCE_PREFIX) === true;
     const has_once = this.#context.hasFeature(paxos_group, 'dedup_once');
     const has_keys = this.#context.hasFeature(paxos_group, 'keys_of_replacements');
+    const level = this.#context.options.log.featureLevel(paxos_group);
     return withOutboxRows(this.#context, partition, request, (message, index) => {
       const sequence = sequences[index] ?? 0;
       if (message.parent !== undefined) checkChild(partition, message.parent, waiting_source);
-      const identity = identityOfSent(partition, request, message, sequence);
+      const identity = identityOfSent(partition, request, message, sequence, level);
       const key = has_keys ? keyToStore(message) : message.key;
       const prepared =
         source === ''

@@ -90,8 +90,8 @@ function newRef(
   const id = given_id ?? position;
   const has_hash = hasFeature(now.level, 'kind_filters');
   if (has_hash && id < partition.first_hashed_id) partition.first_hashed_id = id;
-  if (position < partition.first_level_9_id && hasFeature(now.level, 'identities_by_content'))
-    partition.first_level_9_id = position;
+  if (id < partition.first_level_9_id && hasFeature(now.level, 'identities_by_content'))
+    partition.first_level_9_id = id;
   return withKind(
     { position, id, key_hash, time_ms, instance, offset, length, checksum, attempts: 0, lane },
     has_hash ? kind_hash : 0,

@@ -2,6 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { assert } from '../../../../src/ts/errors.js';
 import type { SpawnPart } from '../../../../src/ts/store_client/queues/workflows/workflow_client.js';
+import { testItem } from '../../requests.js';
 import { message } from '../fixture.js';
 import { type Job, type KeyStore, startAtLevel8, startKeys } from './fixture.js';
 
@@ -105,6 +106,23 @@ for (const last_run of ['before', 'after']) {
   });
 }
 
+test('an item of a pub from before the raise keeps the index, although its id is above its position', async (t) => {
+  const keys = startAtLevel8(t);
+  const { cluster, store, clock, client } = keys;
+  cluster.pubs = [{ pub_id: 1, name: '', consumer_group_ids: [], partitions: [{ store_id: 1, queue_id: 0 }] }];
+  await keys.create('invoices');
+  await keys.run(client.catalog.putGroup('pub-1', 'default'));
+  await store.add(0, testItem('of another pub', { pub_id: 2 }), testItem('January'));
+  await clock.advance(2_000);
+  const by_index = await billByIndex(keys, await keys.take('pub-1'));
+  await keys.raise();
+  await store.add(0, testItem('February'));
+  await clock.advance(2_000);
+  await keys.replay('pub-1');
+  const [january] = await keys.takeAll('pub-1');
+  t.deepEqual(january && (await bill(keys, january)), by_index);
+});
+
 test('a spawn that a worker of 0.8.0 has begun after the raise keeps the index, also in a replay', async (t) => {
   const keys = startKeys(t);
   await createRun(keys);
@@ -152,6 +170,28 @@ for (const [kind, send] of Object.entries(SENDERS)) {
     const first = await billByIndex(keys, run);
     await finish(keys, run);
     await keys.raise();
+    await keys.replay('starts');
+    await send(keys, await keys.take('starts'), [0]);
+    t.deepEqual(await bill(keys, await keys.take('runs')), first);
+  });
+
+  test(`a ${kind} that still waits for its queue at the raise has the same keys in a replay`, async (t) => {
+    const keys = startAtLevel8(t);
+    const limit = (max_bytes: number) => keys.run(keys.client.catalog.updateQueue('runs', { max_bytes }));
+    await createRun(keys, 'starts');
+    await keys.send('runs', message('takes the space'));
+    await limit(1);
+    await send(keys, await keys.take('starts'), []);
+    await keys.clock.advance(2_000);
+    const obstacle = await keys.take('runs');
+    await keys.raise();
+    await keys.ack(obstacle);
+    await limit(0);
+    await keys.clock.advance(10_000);
+    const run = await keys.take('runs');
+    const first = await bill(keys, run);
+    t.is(first.length, 3);
+    await finish(keys, run);
     await keys.replay('starts');
     await send(keys, await keys.take('starts'), [0]);
     t.deepEqual(await bill(keys, await keys.take('runs')), first);

@@ -62,8 +62,7 @@ export function deadLetterBacklog(tools: BacklogTools, source_partition: Partiti
       const failed_steps = refs.map(({ id }) => workflowsOf(group)?.journals.failedStepOf(group, id));
       const renewals = refs.map(({ id }) => renewalOf(group, id));
       const redrives = refs.map(({ id }) => redrivesOf(group, id));
-      const has_contents = context.hasFeature(context.paxosGroupOf(partition), 'identities_by_content');
-      const are_old_runs = refs.map(({ id }) => has_contents && isRunFromBeforeRaise(partition, group, id));
+      const are_old_runs = refs.map(({ id }) => isRunFromBeforeRaise(partition, group, id));
       const [messages, errors, step_names, target] = await Promise.all([
         reader.read(partition.queue_id, refs).then(decodeRecords),
         readLastErrors(reader, partition, group, refs),
@@ -104,9 +103,9 @@ export function deadLetterBacklog(tools: BacklogTools, source_partition: Partiti
         const send = sends.get(index) ?? { source, messages: [], sequences: [] };
         sends.set(index, send);
         const work_id = workIdOfCopy(partition, name, stored, death);
-        const spawns_by_index = stored.spawns_by_index || are_old_runs[at] === true;
+        const spawns_by_content = !stored.spawns_by_index && !are_old_runs[at];
         const may_have_run = partition.mayHaveRun(id);
-        send.messages.push({ work_id, spawns_by_index, may_have_run, ...forwardedCopy(stored, origin) });
+        send.messages.push({ work_id, spawns_by_content, may_have_run, ...forwardedCopy(stored, origin) });
         send.sequences.push(position);
       }
       return { sends: Array.from(sends, ([index, request]) => ({ queue: target, index, request })), removeThrough };

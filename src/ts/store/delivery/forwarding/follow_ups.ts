@@ -1,5 +1,4 @@
 /** Completes the messages that an ack or a `continueAsNew` sends, from the record of their sender. */
-import { hasFeature } from '../../../common/queue_api/feature_levels.js';
 import { type FollowUpPlace, followUpId, type Root } from '../../../common/queue_api/identity.js';
 import { decode, type ForwardedMessage, type QueueTarget } from '../../../protocol/messages.js';
 import { BATCH_BYTES_MAX } from '../../../protocol/queues/limits.js';
@@ -60,7 +59,7 @@ export async function prepareFollowUps(
         const place = { cause, continuations, index };
         message.work_id = followUpId(to, { root, group: group.entry.name }, place, contentOf(message));
       }
-      message.spawns_by_index = sender?.is_old_run === true && hasFeature(level, 'identities_by_content');
+      message.spawns_by_content = sender?.is_old_run === false;
       message.may_have_run = partition.mayHaveRun(id);
       return withInheritance(send, message, sender, level);
     }),

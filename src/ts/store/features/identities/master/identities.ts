@@ -2,6 +2,7 @@
  * Gives new records their identities (docs/internals/features.md#identities-of-work). common/queue_api/identity.ts has
  * the formulas.
  */
+import { hasFeature } from '../../../../common/queue_api/feature_levels.js';
 import {
   type Content,
   childId,
@@ -41,12 +42,15 @@ export function identityOfSent(
   from: Provenance,
   message: QueueMessage,
   sequence: number,
+  level: number,
 ): StoredIdentity | undefined {
   if (!getsStableKey(partition, message)) return undefined;
   const work_id = derivedId(partition, from, message, sequence);
   if (work_id === '') return DIRECT_SEND;
   const identity = { has_stable_key: true, work_id };
-  return message.spawns_by_index && isForwarded(from) ? { spawns_by_index: true, ...identity } : identity;
+  // A message that has waited since before the raise has no mark, so the lack of one must mean the index.
+  const spawns_by_index = isForwarded(from) && !message.spawns_by_content && hasFeature(level, 'identities_by_content');
+  return spawns_by_index ? { spawns_by_index, ...identity } : identity;
 }
 
 function isForwarded({ source, waiting_source }: Provenance): boolean {

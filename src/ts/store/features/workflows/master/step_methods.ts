@@ -315,9 +315,8 @@ async function withParent(
   const root = rootOf(partition, ref.id, own, renewalOf(lease_group, ref.id));
   const step = { root, group: group.name, name, version: revisionOf(lease_group, ref.id, name) };
   const { level } = momentOf(context, target);
-  const has_contents = hasFeature(level, 'identities_by_content');
   const is_spawn = kind === StepKind.spawn;
-  const lacks_counts = has_contents && is_spawn && request.equal_before.length === 0;
+  const lacks_counts = is_spawn && request.equal_before.length === 0 && hasFeature(level, 'identities_by_content');
   const is_by_index =
     own.spawns_by_index ||
     isRunFromBeforeRaise(partition, lease_group, ref.id) ||
@@ -348,7 +347,7 @@ async function withParent(
     stable_ids.add(stable_id);
     child.parent = { ...parent, stable_id };
     // A replay sends the child again, and its first copy may have spawned by index too.
-    child.spawns_by_index = has_contents && is_by_index;
+    child.spawns_by_content = !is_by_index;
     child.may_have_run = partition.mayHaveRun(ref.id);
     return withInheritance(send, child, own, level);
   });
