@@ -8,8 +8,6 @@ class BodilessExchange extends Exchange {
   readBody() {
     return Promise.resolve(Buffer.alloc(0));
   }
-
-  checkQueue() {}
 }
 
 /** A call whose caller has every right, and whose client has nothing but `lease`. */

@@ -15,6 +15,7 @@ import { CheckedSends, PlainAcks } from '../../../src/ts/sdk/transport/calls.js'
 import type { Endpoint } from '../../../src/ts/sdk/transport/endpoint.js';
 import { Handles } from '../../../src/ts/sdk/transport/handles.js';
 import { Leaders } from '../../../src/ts/sdk/transport/leaders.js';
+import { ServerClock } from '../../../src/ts/sdk/transport/server_clock.js';
 import { Stream } from '../../../src/ts/sdk/transport/stream.js';
 import { StreamCall } from '../../../src/ts/sdk/transport/stream_call.js';
 import { like } from '../../support/like.js';
@@ -33,7 +34,7 @@ function startStream(t: ExecutionContext) {
   const send = (bytes: Buffer) => written.push(...(decodeParts(bytes, 'node') ?? []));
   const web_socket = Object.assign(new EventEmitter(), { protocol: 'phxqueue.v2', send, terminate: ignore });
   const socket = Object.assign(new EventEmitter(), { ref: ignore, unref: ignore, cork: ignore, uncork: ignore });
-  const target = { url: 'node', failover_ms: HOUR_MS, onRelayed: () => true };
+  const target = { url: 'node', clock: new ServerClock(), failover_ms: HOUR_MS, onRelayed: () => true };
   const stream = new Stream(target as never, web_socket as never, socket as never, true, ignore);
   t.teardown(() => stream.close());
   /** Returns undefined if the stream leaves the call to HTTP. */

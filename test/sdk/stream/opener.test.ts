@@ -2,6 +2,7 @@
 import test from 'ava';
 import { FrameKind } from '../../../src/ts/common/stream/stream_frames.js';
 import type { Attempt } from '../../../src/ts/sdk/transport/attempt.js';
+import { ServerClock } from '../../../src/ts/sdk/transport/server_clock.js';
 import { StreamOpener } from '../../../src/ts/sdk/transport/stream_opener.js';
 
 const CALL = { kind: FrameKind.WATCH, queue: 'any' };
@@ -14,7 +15,7 @@ function setUp(is_required: boolean) {
     onEnd(new Error('refused'));
   };
   const target = { url: 'http://127.0.0.1:1', connector: { connect } as never, is_required, failover_ms: 60_000 };
-  return { counts, opener: new StreamOpener({ ...target, onRelayed: () => false }) };
+  return { counts, opener: new StreamOpener({ ...target, clock: new ServerClock(), onRelayed: () => false }) };
 }
 
 test('a watch opens a stream that the server has not offered only if the client requires one', async (t) => {

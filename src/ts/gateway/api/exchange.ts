@@ -2,7 +2,12 @@ import { noteAllocation } from '../../common/gc/memory_guard.js';
 import type { Payloads } from '../../common/stream/stream_payloads.js';
 import type { FairBudget } from '../../common/throttling/fair_budget.js';
 import type { QueueEntry } from '../../protocol/messages.js';
-import { ASSUMED_AGE_MS } from '../../protocol/queues/change_stamp.js';
+import {
+  ASSUMED_AGE_MS,
+  checkSameQueue,
+  isCreatedAfter,
+  LateAttemptError,
+} from '../../protocol/queues/change_stamp.js';
 import type { Change } from '../../store_client/queues/admin/change.js';
 import { TIMEOUT_MS, type WaitingCaller } from '../../store_client/queues/connection/connection.js';
 import type { NewLeases } from '../../store_client/queues/receiving/received_messages.js';
@@ -256,7 +261,14 @@ export abstract class Exchange implements WaitingCaller {
   }
 
   /** Throws QueueError if a send or receive began before this queue was created, as far as its client says when. */
-  abstract checkQueue(queue: QueueEntry): void;
+  checkQueue(queue: QueueEntry): void {
+    const { age_ms = 0, sent_ms } = this.times;
+    if (!age_ms && !sent_ms) return;
+    const { now_ms } = this;
+    checkSameQueue(queue, age_ms, now_ms);
+    // This attempt was held up, or its sender's clock is behind. A sender that still waits corrects that and tries again.
+    if (sent_ms && isCreatedAfter(queue, sent_ms - age_ms, now_ms)) throw new LateAttemptError(now_ms);
+  }
 
   /** Starts a change that takes effect at most once. Rejects if its caller no longer waits. */
   beginChange(): Promise<ChangeOptions> {

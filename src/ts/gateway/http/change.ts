@@ -2,15 +2,8 @@
 import { randomUUID } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import type { ChangeStamp, QueueEntry } from '../../protocol/messages.js';
-import {
-  ASSUMED_AGE_MS,
-  beganMs,
-  checkAwaited,
-  checkSameQueue,
-  isCreatedAfter,
-  LateAttemptError,
-} from '../../protocol/queues/change_stamp.js';
+import type { ChangeStamp } from '../../protocol/messages.js';
+import { ASSUMED_AGE_MS, beganMs, checkAwaited } from '../../protocol/queues/change_stamp.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import type { Change } from '../../store_client/queues/admin/change.js';
 import type { AttemptTimes, ChangeOptions } from '../api/exchange.js';
@@ -59,17 +52,6 @@ export async function beginChange(reply: FastifyReply, clock: () => number): Pro
     is_repeated: stamp.age_ms > 0,
   };
   return { change, signal: gone.signal };
-}
-
-/** Implements `Exchange.checkQueue`. */
-export function checkStampedQueue(reply: FastifyReply, times: AttemptTimes, queue: QueueEntry, now_ms: number): void {
-  const { sent_ms, age_ms = 0 } = times;
-  if (sent_ms === undefined) return;
-  checkSameQueue(queue, age_ms, now_ms);
-  // This is a late copy, or its sender's clock is behind. A sender that still waits corrects its clock and tries again.
-  if (!isCreatedAfter(queue, sent_ms - age_ms, now_ms)) return;
-  reply.header('phxqueue-time', now_ms);
-  throw new LateAttemptError(now_ms);
 }
 
 /** Reads the times of a send or receive from its header, which may be missing or malformed. */

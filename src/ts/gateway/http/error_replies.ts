@@ -5,6 +5,7 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { Logger } from '../../common/diagnostics/logger.js';
 import { PROTOBUF_TYPE } from '../../common/stream/stream_payloads.js';
 import { errorStack } from '../../errors.js';
+import { LateAttemptError } from '../../protocol/queues/change_stamp.js';
 import { encodeProblem } from '../api/encodings/protobuf.js';
 import { ApiError, PROBLEM_TYPE, problemOf, retryAfterS } from '../api/problem.js';
 import { payloadsOf } from './encodings.js';
@@ -21,6 +22,7 @@ export function sendError(reply: FastifyReply, error: unknown, logger: Logger): 
     logger.error({ method, route: routeOptions.url, error: errorStack(error) }, 'cannot handle an API request');
   }
   if (problem.retryable) reply.header('retry-after', retryAfterS(error));
+  if (error instanceof LateAttemptError) reply.header('phxqueue-time', error.now_ms);
   if (problem.code === 'unauthorized') reply.header('www-authenticate', 'Bearer');
   reply.code(problem.status);
   if (payloadsOf(reply.request) === undefined) reply.header('content-type', PROBLEM_TYPE).send(JSON.stringify(problem));

@@ -3,12 +3,11 @@ import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:
 import type { Socket } from 'node:net';
 import type { FastifyReply } from 'fastify';
 import { concatInTurns } from '../../common/throttling/turn_budget.js';
-import type { QueueEntry } from '../../protocol/messages.js';
 import { AT_ONCE_BYTES_MAX } from '../api/encodings/json_body.js';
 import { type AttemptTimes, type ChangeOptions, Exchange } from '../api/exchange.js';
 import { ApiError } from '../api/problem.js';
 import type { Traffic } from '../api/traffic.js';
-import { beginChange, checkStampedQueue, stampedTimes } from './change.js';
+import { beginChange, stampedTimes } from './change.js';
 import { payloadsOf } from './encodings.js';
 
 const NO_BYTES = Buffer.alloc(0);
@@ -89,10 +88,6 @@ export class HttpExchange extends Exchange {
       });
       request.on('close', onClose);
     });
-  }
-
-  checkQueue(queue: QueueEntry): void {
-    checkStampedQueue(this.reply, this.times, queue, this.now_ms);
   }
 
   protected override get times(): AttemptTimes {

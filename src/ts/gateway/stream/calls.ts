@@ -4,6 +4,7 @@ import { tryPromise } from '../../common/promises/try_promise.js';
 import { FrameKind } from '../../common/stream/stream_frames.js';
 import type { FramePart } from '../../common/stream/stream_parts.js';
 import { assert, errorStack } from '../../errors.js';
+import { LateAttemptError } from '../../protocol/queues/change_stamp.js';
 import { runRoute } from '../api/dispatch.js';
 import { encodeProblem, encodeProtobuf } from '../api/encodings/protobuf.js';
 import { ApiError, problemOf, retryAfterS } from '../api/problem.js';
@@ -19,6 +20,8 @@ export interface Answer {
   readonly status: number;
   readonly payload: HandleReply['payload'];
   readonly retry_after_ms?: number | undefined;
+  /** The cluster's time, if the call is refused as late. */
+  readonly sent_ms?: number | undefined;
   /** Set if the client reads the payload with a handle. */
   readonly fields?: HandleReply['fields'];
 }
@@ -90,9 +93,10 @@ export class StreamCalls {
       this.#context.logger.error(fields, 'cannot handle an API request');
     }
     const retry_after_ms = problem.retryable ? 1_000 * retryAfterS(error) : undefined;
+    const sent_ms = error instanceof LateAttemptError ? error.now_ms : undefined;
     const payload = encodeProblem(problem);
     exchange.leases = undefined;
-    return this.#record(exchange, { status: problem.status, payload, retry_after_ms });
+    return this.#record(exchange, { status: problem.status, payload, retry_after_ms, sent_ms });
   }
 
   #record(exchange: StreamExchange, answer: Answer): Answer {

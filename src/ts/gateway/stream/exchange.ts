@@ -2,7 +2,6 @@ import { FrameKind } from '../../common/stream/stream_frames.js';
 import type { FramePart } from '../../common/stream/stream_parts.js';
 import { PAYLOADS } from '../../common/stream/stream_payloads.js';
 import type { QueueEntry } from '../../protocol/messages.js';
-import { checkSameQueue, isCreatedAfter, LateAttemptError } from '../../protocol/queues/change_stamp.js';
 import type { NewLeases } from '../../store_client/queues/receiving/received_messages.js';
 import { type AttemptTimes, Exchange } from '../api/exchange.js';
 import type { ReceiveInput } from '../api/receiving/receive.js';
@@ -82,13 +81,6 @@ export class StreamExchange extends Exchange {
     this.checkLength(payload.length, bytes_max);
     this.countBody(payload.length);
     return payload;
-  }
-
-  checkQueue(queue: QueueEntry): void {
-    const { age_ms, sent_ms } = this.part;
-    if (age_ms !== undefined) checkSameQueue(queue, age_ms, this.now_ms);
-    // A first attempt that was held up must not reach a new queue of the same name.
-    else if (sent_ms && isCreatedAfter(queue, sent_ms, this.now_ms)) throw new LateAttemptError(this.now_ms);
   }
 
   protected override get times(): AttemptTimes {

@@ -75,6 +75,7 @@ export class StreamSubscription implements SubscribeHandler {
       may_be_old: mayBeOldWorker(call, body),
       worker,
       onDelivery,
+      checkQueue: (queue) => exchange.checkQueue(queue),
       // A client that reads no `partitions` would get such deliveries in the ordinary form, which is slower.
       joins_partitions: exchange.part.kind === FrameKind.SUBSCRIBE || exchange.part.reads_partitions === true,
     });

@@ -6,6 +6,7 @@ import { startTimeLimit } from '../base/clock.js';
 import { Addresses } from './addresses.js';
 import { checkClusterId } from './cluster_id.js';
 import { connectTimeout, dial, type OnDialed } from './dial.js';
+import type { ServerClock } from './server_clock.js';
 
 const CONNECT_MS_MAX = 10_000;
 /** The idle time after which the kernel checks that the server still exists. */
@@ -162,6 +163,7 @@ export interface StreamTarget {
   /** The URL without a trailing slash. */
   readonly url: string;
   readonly connector: Connector;
+  readonly clock: ServerClock;
   readonly is_required: boolean;
   readonly failover_ms: number;
   /** Gets the leader that a relayed reply names. Returns whether the queue's next call may go to that node. */

@@ -95,7 +95,7 @@ export interface ReceiveOptions extends CallOptions {
    */
   readonly onLeases?: ((leases: NewLeases) => void) | undefined;
   /** Throws if the receive is not meant for the queue that has this name now. */
-  readonly checkQueue?: (queue: QueueEntry) => void;
+  readonly checkQueue?: ((queue: QueueEntry) => void) | undefined;
 }
 
 /** Throws a QueueError if an option is out of range, or contradicts another one. */

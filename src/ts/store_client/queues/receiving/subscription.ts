@@ -60,7 +60,10 @@ const MASTER_WAIT_MS = 5_000;
 
 /** Options of a subscription. `max` is its first limit. */
 export interface SubscriptionOptions
-  extends Pick<ReceiveOptions, 'max' | 'per_key' | 'lease_ms' | 'worker' | 'joins_partitions' | 'may_be_old'> {
+  extends Pick<
+    ReceiveOptions,
+    'max' | 'per_key' | 'lease_ms' | 'worker' | 'joins_partitions' | 'may_be_old' | 'checkQueue'
+  > {
   /** @default 'default' */
   readonly group?: string | undefined;
   /** The id of the first delivery. */
@@ -203,6 +206,7 @@ export class Subscription {
       while (!signal.aborted && !this.is_waiting) await this.#nextChange();
       const target = signal.aborted ? undefined : await this.#findGroup();
       if (target === undefined || signal.aborted) return undefined;
+      this.#options.checkQueue?.(target.queue);
       const master: LocalMaster | undefined = was_at_local_master ? undefined : this.#localMaster(target);
       const last = await (master === undefined ? this.#relay(target) : this.#subscribeAt(master, target));
       if (last !== undefined || signal.aborted) return last;
@@ -339,7 +343,7 @@ export class Subscription {
 
   /** The state `receiving`. */
   async #receive(wait_ms: number): Promise<Delivery | undefined> {
-    const { per_key, lease_ms, worker, joins_partitions, may_be_old } = this.#options;
+    const { per_key, lease_ms, worker, joins_partitions, may_be_old, checkQueue } = this.#options;
     const { signal } = this.#interruption;
     const limit = this.#credit.latest;
     const options = {
@@ -358,6 +362,7 @@ export class Subscription {
       // A shorter wait ends because the channels are due, and they ask every partition anyway.
       asks_at_end: wait_ms === RECEIVE_WAIT_MS,
       may_be_old,
+      checkQueue,
     };
     this.#state = RECEIVING;
     const leases = await this.#receiver.lease(this.#queue, options).catch(noneIfAborted);
