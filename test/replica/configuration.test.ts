@@ -40,7 +40,7 @@ test('refuses a reload with too many replicas, and keeps the old list', async (t
   const more = Array.from({ length: REPLICAS_MAX }, (_, i) => ({ ip: HOST, port: 10_001 + i, paxos_port: 20_001 + i }));
   await change((addrs) => [...addrs, ...more]);
   await cluster.until('the files are refused', () => configuration.state.refused !== null);
-  t.regex(configuration.state.refused ?? '', /at most 16 replicas/);
+  t.regex(configuration.state.refused ?? '', /at most 16 nodes/);
   t.is(configuration.replicas.length, 1);
 });
 

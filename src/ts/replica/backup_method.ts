@@ -90,7 +90,7 @@ export class BackupSessions {
     try {
       const request = decodeJson<BackupRequest>(body);
       check(request.topic_id === this.#cluster.topic_id, 'the replica serves another topic');
-      check(request.id === this.#cluster.id, 'the replica belongs to another store or lock');
+      check(request.id === this.#cluster.id, 'the node belongs to another store or service');
       check(source !== null, 'the node is reading its log');
       return { result: RetCode.OK, body: [await this.#step(request, source)] };
     } catch (error) {

@@ -296,7 +296,7 @@ export class ReplicaMetrics {
     );
     this.gauge(
       'phxqueue_paxos_members_mismatch',
-      '1 while the replicas in the configuration file differ from the members that the Paxos groups have agreed on',
+      '1 while the configured nodes differ from the members that the Paxos groups have agreed on',
       [],
       (set) => set(node.membership.config_drift === '' ? 0 : 1),
     );

@@ -455,7 +455,7 @@ export class ReplicaServer<Machine extends StateMachine> {
       appendMs: () => this.#append_timer.read()?.median_ms ?? null,
       async call(peer, method, timeout_ms) {
         const address = addressOf(peer);
-        if (address === null) throw new PhxError('CONFIG', `replica ${peer.id} has no RPC address`);
+        if (address === null) throw new PhxError('CONFIG', `node ${peer.id} has no RPC address`);
         return rpc.call(address, service, method, new Uint8Array(), { timeout_ms });
       },
       now_ms: () => performance.now(),

@@ -36,7 +36,7 @@ test("rejects another replica's ballot", (t) => {
     heartbeat(400),
     { type: 'prepare', chosen_through: 0, ballot },
   ] satisfies Message[]) {
-    t.is(validateMessage(3, message), 'a ballot of replica 2');
+    t.is(validateMessage(3, message), 'a ballot of node 2');
   }
 });
 

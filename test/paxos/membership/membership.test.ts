@@ -63,12 +63,9 @@ test.serial(
     const others = rest.map(({ id }) => id);
     const leads = (replica: number): boolean => store.at(replica).node.mastership(0).role === 'master';
     await until('another replica leads', () => others.some(leads));
-    t.regex(
-      store.at(lost).node.membership.config_drift,
-      /^this replica is not in the configuration, so it does not lead/,
-    );
+    t.regex(store.at(lost).node.membership.config_drift, /^this node is not in the configuration, so it does not lead/);
     const [one = 0, other = 0] = others;
-    t.is(store.at(one).node.membership.config_drift, `replica ${lost} is a member, but is not in the configuration`);
+    t.is(store.at(one).node.membership.config_drift, `node ${lost} is a member, but is not in the configuration`);
     // The unlisted replica still votes, so it makes a majority with one listed replica, which then leads.
     await store.stop(other);
     await store.propose('second');

@@ -237,14 +237,14 @@ test('describes the differences between the configured replicas and the members'
   t.is(describeConfigDrift([INITIAL_CONFIGURATION, INITIAL_CONFIGURATION], replicas), '');
   t.is(
     describeConfigDrift([INITIAL_CONFIGURATION, members(voter)], replicas),
-    'replica 4 is a member, but is not in the configuration',
+    'node 4 is a member, but is not in the configuration',
   );
   t.is(
     describeConfigDrift([INITIAL_CONFIGURATION, members(voter)], [...replicas, REPLICA]),
-    'replica 4 is a member of only 1 of 2 Paxos groups',
+    'node 4 is a member of only 1 of 2 Paxos groups',
   );
   t.is(
     describeConfigDrift([INITIAL_CONFIGURATION], [...replicas, REPLICA]),
-    'replica 4 is in the configuration, but is not a member of any Paxos group',
+    'node 4 is in the configuration, but is not a member of any Paxos group',
   );
 });

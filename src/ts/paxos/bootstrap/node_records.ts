@@ -122,8 +122,7 @@ function decodePeer(json: unknown): KnownPeer {
   if (typeof json !== 'object' || json === null) throw malformed('a peer is not a JSON object');
   const fields = decodeFields(json);
   const { replica, incarnation, boot_count, boot_id, durable_progress } = fields;
-  if (!isCount(replica) || replica < 1 || replica > REPLICAS_MAX)
-    throw malformed('a peer has an invalid replica number');
+  if (!isCount(replica) || replica < 1 || replica > REPLICAS_MAX) throw malformed('a peer has an invalid node number');
   if (!isRandomId(incarnation) || !isRandomId(boot_id)) throw malformed('a peer has an invalid incarnation or boot id');
   if (!isCount(boot_count) || !isCount(durable_progress)) throw malformed('a peer has an invalid counter');
   let { member_id } = fields;

@@ -87,5 +87,5 @@ export function catchUpReason(groups: readonly (GroupConfigurations & { readonly
 /** Throws CONFIG if there are more than REPLICAS_MAX replicas. */
 export function checkReplicaCount(replicas: number): void {
   if (replicas <= REPLICAS_MAX) return;
-  throw new PhxError('CONFIG', `a store has at most ${REPLICAS_MAX} replicas, not ${replicas}`);
+  throw new PhxError('CONFIG', `a store has at most ${REPLICAS_MAX} nodes, not ${replicas}`);
 }

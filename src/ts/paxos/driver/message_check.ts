@@ -38,7 +38,7 @@ export function validateMessage(from: number, message: PeerMessage): string | nu
 }
 
 function ballotProblem(from: number, ballot: Ballot): string | null {
-  return replicaOf(ballot) === from ? null : `a ballot of replica ${replicaOf(ballot)}`;
+  return replicaOf(ballot) === from ? null : `a ballot of node ${replicaOf(ballot)}`;
 }
 
 function entriesProblem(entries: readonly AcceptedEntry[]): string | null {

@@ -130,7 +130,7 @@ export class Membership {
 
   /** Tells an operator how the configured replicas differ from the members of the groups. Empty if they match. */
   get config_drift(): string {
-    const own = this.is_listed ? '' : 'this replica is not in the configuration, so it does not lead';
+    const own = this.is_listed ? '' : 'this node is not in the configuration, so it does not lead';
     return [own, describeConfigDrift(this.newest, this.#replicas)].filter((text) => text !== '').join('; ');
   }
 
@@ -255,10 +255,10 @@ export function describeConfigDrift(newest: readonly Configuration[], replicas: 
   const absent = [...configured].filter((replica) => !counts.has(replica));
   const partial = [...counts].filter(([replica, groups]) => configured.has(replica) && groups < newest.length);
   return [
-    ...unlisted.map((replica) => `replica ${replica} is a member, but is not in the configuration`),
-    ...absent.map((replica) => `replica ${replica} is in the configuration, but is not a member of any Paxos group`),
+    ...unlisted.map((replica) => `node ${replica} is a member, but is not in the configuration`),
+    ...absent.map((replica) => `node ${replica} is in the configuration, but is not a member of any Paxos group`),
     ...partial.map(
-      ([replica, groups]) => `replica ${replica} is a member of only ${groups} of ${newest.length} Paxos groups`,
+      ([replica, groups]) => `node ${replica} is a member of only ${groups} of ${newest.length} Paxos groups`,
     ),
   ].join('; ');
 }

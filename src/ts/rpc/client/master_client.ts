@@ -88,7 +88,7 @@ export class MasterClient {
    */
   async call(call: MasterCall): Promise<MasterResponse> {
     const { candidates, route } = call;
-    if (candidates.length === 0) throw new PhxError('CONFIG', `no replicas are configured for ${route}`);
+    if (candidates.length === 0) throw new PhxError('CONFIG', `no nodes are configured for ${route}`);
     const known = this.cachedMaster(route);
     let next = known ?? this.#firstCandidate(call);
     // The cached address may be missing from the current configuration, so it gets an extra attempt.
@@ -161,7 +161,7 @@ export class MasterClient {
     const at = failed === null ? -1 : candidates.findIndex(({ ip, port }) => ip === failed.ip && port === failed.port);
     const index = at === -1 ? Math.floor(this.#random() * candidates.length) : (at + 1) % candidates.length;
     const candidate = candidates[index];
-    if (candidate === undefined) throw new PhxError('CONFIG', 'no replicas are configured');
+    if (candidate === undefined) throw new PhxError('CONFIG', 'no nodes are configured');
     return candidate;
   }
 

@@ -278,7 +278,10 @@ export class QueueContext {
     const { topic_id, store_id } = this.options.view();
     if (store_id === null) throw new RefusalError(refusal(RetCode.RANGE_ADDR));
     if (target.topic_id === topic_id && target.store_id === store_id) return target;
-    const problem = `this is store ${store_id} of topic ${topic_id}, not ${target.store_id} of ${target.topic_id}`;
+    const problem =
+      target.topic_id === topic_id
+        ? `this is store ${store_id}, not ${target.store_id}`
+        : `this store serves topic ${topic_id}, not ${target.topic_id}`;
     throw new QueueError('wrong_store', `${problem}: compare the configuration of client and store`);
   }
 

@@ -17,7 +17,7 @@ const PROBE_TIMEOUT_MS = 4_000;
 
 const REFUSAL_ADVICE: ReadonlyMap<number, string> = new Map([
   [RetCode.RANGE_TOPIC, 'it serves another topic; check -f and --topic'],
-  [RetCode.RANGE_STORE, 'it belongs to another store; check -f and --store'],
+  [RetCode.RANGE_STORE, 'it belongs to another store; check the addresses of the nodes'],
   [RetCode.NO_MASTER, 'it is starting or knows no master; check the status of the nodes, then try again'],
   [RetCode.PROPOSE_FAST_REJECT, 'it is busy; try again'],
 ]);

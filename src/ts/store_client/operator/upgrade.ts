@@ -119,8 +119,9 @@ async function callReplica(
       case RetCode.NO_MASTER:
         return `${name} is still starting`;
       case RetCode.RANGE_TOPIC:
+        return `${name} does not serve topic ${request.topic_id}`;
       case RetCode.ARG:
-        return `${name} does not serve ${service} ${request.id} of topic ${request.topic_id}`;
+        return `${name} does not serve ${service} ${request.id}`;
       default:
         return `${name} answered ${retCodeName(reply.result)} (${reply.result})`;
     }

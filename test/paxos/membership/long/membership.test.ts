@@ -14,7 +14,7 @@ test.serial('a store grows from three to five replicas and shrinks again, only o
   await until('two replicas are joining', () => store.at(1).node.membership.joining_replicas.length === 2);
   t.regex(
     store.at(1).node.membership.config_drift,
-    /replica 4 is in the configuration, but is not a member of any Paxos group; replica 5/,
+    /node 4 is in the configuration, but is not a member of any Paxos group; node 5/,
   );
   await store.propose('unasked');
   t.deepEqual(new Set(membersAt(store, 1)), new Set(['123/']));

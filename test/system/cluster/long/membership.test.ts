@@ -79,7 +79,7 @@ test.serial(
     await load.run(300);
 
     await reconfigure(cluster, 5, [0, 1, 2]);
-    t.true(await cluster.storeLogged(0, 'replica 4 is in the configuration, but is not a member of any Paxos group'));
+    t.true(await cluster.storeLogged(0, 'node 4 is in the configuration, but is not a member of any Paxos group'));
     const producer = await Producer.open({ global_config_path: cluster.global_config_path, ...LONG_PRODUCER_TIMEOUTS });
     t.teardown(() => producer.close());
     const background_load = new KeyedLoad({ producer, ledger, keys: 50, pause_ms: 0 });
