@@ -237,6 +237,15 @@ test('on a full disk, only a repetition records an answer that changes nothing',
   t.is(store.log.proposals, before + 1);
 });
 
+test('on a full disk, a repeated change does not undo a later one', async (t) => {
+  const { store, master, catalog, step, run } = await startCatalog(t);
+  store.reserve_bytes = 0;
+  await run(master.change('jobs', tagged(1), step('first')));
+  await run(master.change('jobs', tagged(2), step('second')));
+  await run(master.change('jobs', tagged(1), step('first', 1)));
+  t.is(catalog.get('jobs')?.settings?.tags[0]?.value, 'xx');
+});
+
 /** Fills the disk, and makes ever smaller changes until none fits in the allowance. */
 async function startWithoutAllowance(t: ExecutionContext) {
   const world = await startCatalog(t);
