@@ -21,6 +21,7 @@ export const FEATURE_LEVELS = {
   started_steps: [9, 'recording the start of a step that has no undo and is not final'],
   join_repairs: [9, 'counting the ack of a redriven child in place of its failure'],
   deferred_aborts: [9, 'awaiting the child of an invoke before its aborted parent ends'],
+  stopped_spawns: [9, 'refusing a redrive that would leave out stopped children'],
   inherited_tenants: [9, 'passing a tenant on to a follow-up or a child'],
   keys_in_any_tenant: [9, 'searching all tenants for a key'],
   identities_by_content: [9, 'identifying children by their content'],

@@ -177,6 +177,61 @@ for (const acknowledged of ['a sibling', 'the failed child itself']) {
   });
 }
 
+/** Starts with a refused order that has undone its charge. One child of "parts" is acknowledged, and one is stopped. */
+async function startWithStoppedChild(t: ExecutionContext) {
+  const world = await startUndos(t);
+  const { order, next, settle } = world;
+  await order.steps('charge');
+  await order.spawn('parts', 2);
+  const child = await next('parts');
+  await child.steps('pack');
+  await child.ack();
+  await settle();
+  t.is(await order.undo('no address'), 'suspended');
+  await settle();
+  return { ...world, undoing: await next() };
+}
+
+const STOPPED = /^dead: no address \(only some children of step "parts" are acknowledged.*redrive from that step/;
+
+test('a redrive does not continue without the stopped children of a spawn that it cannot repeat', async (t) => {
+  const { undoing, next, redrive } = await startWithStoppedChild(t);
+  const [undone, first = ''] = await undoing.undoAll();
+  await redrive();
+  const again = await next();
+  like(t, again.progress, { undoing: true });
+  t.deepEqual([undone, await again.undoAll()], ['charge', [first]]);
+  t.regex(first, STOPPED);
+  await redrive('parts');
+  const restarted = await next();
+  t.deepEqual([restarted.entries, restarted.renewed('charge', 'parts')], [['start'], ['charge', 'parts']]);
+});
+
+test('nor does a redrive from a later step that came during the undos', async (t) => {
+  const { undoing, next, redrive } = await startWithStoppedChild(t);
+  await undoing.nack({ dead: true });
+  await redrive('mail');
+  t.deepEqual(await (await next()).undoAll(), ['charge', 'suspended']);
+  t.regex((await (await next()).undoAll()).join(), STOPPED);
+});
+
+test('a redrive keeps such a spawn if a join has told the handler of its failed child', async (t) => {
+  const { order, next, settle, redrive } = await startUndos(t);
+  await order.steps('charge');
+  await order.spawn('parts', 2);
+  const child = await next('parts');
+  await child.steps('pack');
+  await child.ack();
+  await (await next('parts')).nack({ dead: true });
+  await settle();
+  like(t, await order.wait('all', 'children'), { suspended: false });
+  t.is(await order.undo('no address'), 'suspended');
+  await settle();
+  t.deepEqual(await (await next()).undoAll(), ['charge', 'dead: no address']);
+  await redrive();
+  t.deepEqual((await next()).entries, ['start', 'spawn parts 2']);
+});
+
 test('a redrive from a step stops a removed child before it undoes the steps', async (t) => {
   const { order, next, redrive, settle, poll } = await startUndos(t);
   await order.steps('charge');

@@ -11,7 +11,10 @@ import { checkInteger } from '../../../../protocol/queues/errors.js';
 import { ERROR_BYTES_MAX, REASON_BYTES_MAX } from '../../../../protocol/queues/limits.js';
 import type { QueueContext } from '../../../host/context.js';
 import type { RecordReader } from '../../../host/record_reader.js';
+import { workflowsOf } from '../state/slot.js';
 import { checkUndo } from '../state/undo_command.js';
+import { findStoppedSpawns } from '../state/undo_redrives.js';
+import { readNames } from './journal_reader.js';
 import { checkWrite } from './write_checks.js';
 
 /** Handles an Undo request, with at most one command. It needs no free memory, because it lets a workflow end. */
@@ -28,7 +31,8 @@ export async function undo(
   const has_space = context.options.hasSpace(context.paxosGroupOf(target));
   const reason = Buffer.from(has_space ? request.reason : cutText(request.reason, REASON_BYTES_MAX));
   const command = { id, lease, generation, reason };
-  const checked = checkUndo(context.partition(target).group(target.group_id), command);
+  const group = context.partition(target).group(target.group_id);
+  const checked = checkUndo(group, command);
   context.unconfirmed.confirm(target, [lease]);
   const result = 'result' in checked ? checked.result : await context.apply(target, 'undo', command);
   if (result === null) return { suspended: true };
@@ -37,6 +41,20 @@ export async function undo(
     return { undos: starts.map(({ name, value }) => ({ name, action_key: value })) };
   }
   if (result.reason === null) return { dead_reason: request.reason };
-  const [stored = reason] = await reader.read(target.queue_id, [result.reason]);
-  return { dead_reason: Buffer.from(stored).toString() };
+  const workflows = workflowsOf(group);
+  const journal = workflows?.journals.get(group, id);
+  const stopped = workflows && journal ? findStoppedSpawns(workflows, journal).slice(0, 1) : [];
+  const [[stored = reason], [spawn]] = await Promise.all([
+    reader.read(target.queue_id, [result.reason]),
+    readNames(reader, target.queue_id, stopped),
+  ]);
+  const refusal = Buffer.from(stored).toString();
+  return { dead_reason: spawn === undefined ? refusal : withStoppedSpawn(refusal, spawn) };
+}
+
+/** Tells the operator why a plain redrive only makes the same dead letter again. */
+function withStoppedSpawn(refusal: string, spawn: string): string {
+  const problem = `only some children of step "${spawn}" are acknowledged, so a plain redrive cannot continue`;
+  const note = ` (${problem}: redrive from that step to repeat them all under new keys, or drop the message)`;
+  return cutText(refusal, REASON_BYTES_MAX - Buffer.byteLength(note)) + note;
 }

@@ -4,6 +4,7 @@
  */
 import { StepKind } from '../../../../protocol/queues/workflows.js';
 import type { LeaseGroup } from '../../../queue/lease_group.js';
+import { hasFeature } from '../../../queue/stored_levels.js';
 import { hasChildren, namesOf, type Removal, removalFrom, removedFrom } from './dependents.js';
 import {
   type Entry,
@@ -38,6 +39,11 @@ export function planRedrive(
   const from_step_hash = earlierStep(entries, state.from_step_hash, named);
   let removal = removalFrom(entries, from_step_hash);
   if (state.is_irreversible) state.undoes_all = false;
+  if (findStoppedSpawns(workflows, journal).some(({ name_hash }) => !removal.removed.has(name_hash))) {
+    // The undos stay finished, so the next run only makes the dead letter again.
+    undos.save(group, journal, { ...state, restarts: false, from_step_hash: 0 });
+    return NOTHING;
+  }
   if (state.is_done) removal = withUndone(removal, entries, starts, journals.sections.spawns.list(journal), state);
   const stored = namesOf(entries.filter(({ is_open, kind }) => !is_open || kind !== StepKind.run));
   const takes_unfinished = removal.removed.size > 0 || request.is_renewed === 1;
@@ -58,6 +64,21 @@ export function planRedrive(
   undos.save(group, journal, { ...state, restarts, from_step_hash });
   replaceChildren(workflows, journal, removal.removed);
   return NOTHING;
+}
+
+/**
+ * The spawns that a redrive after the undos of a refusal could neither repeat nor keep. Some of their children are
+ * acknowledged, and may have undos, so none is sent again (`withUndone`). The others have ended for good, and no join
+ * has told the handler, which would continue without their work.
+ */
+export function findStoppedSpawns({ journals, undos, level }: Workflows, journal: Journal): Entry[] {
+  const state = undos.of(journal);
+  if (!state?.is_done || !state.undoes_all || !state.child_had_undo || !hasFeature(level, 'stopped_spawns')) return [];
+  const spawns = journals.sections.spawns.list(journal);
+  const partial = namesOf(spawns.filter(({ acknowledged, failed }) => acknowledged > 0 && failed > 0));
+  const entries = journals.entries.entriesOf(journal);
+  const seen = inFinishedOrder(entries).findLast(({ kind, failed }) => kind === StepKind.join && failed > 0);
+  return entries.filter(({ name_hash, start_rank }) => partial.has(name_hash) && start_rank > (seen?.rank ?? -1));
 }
 
 /** Of the steps that two redrives have named, the one that removes more. Either may be 0. */
