@@ -139,6 +139,43 @@ def test_only_a_higher_version_may_rename_a_failed_step(flow, impatient, version
     )
 
 
+def test_a_concurrent_step_counts_before_an_open_wait(flow, impatient):
+    log, names = [], ["charge"]
+
+    async def handle(message):
+        await asyncio.gather(*(message.step.run(name, lambda n=name: log.append(n)) for name in [*names, "stock"]))
+        await message.step.sleep("sleep", DAY_MS)
+
+    flow.run(handle, attempts=1)
+    names[0] = "pay"
+    assert ("steps_changed" in flow.skip()["reason"], sorted(log)) == (True, ["charge", "stock"])
+
+
+def test_a_handler_that_reaches_its_open_wait_may_leave_out_concurrent_steps(flow, impatient):
+    log, names = [], ["a", "b"]
+
+    async def handle(message):
+        await asyncio.gather(*(message.step.run(name, list) for name in names))
+        await with_steps(log, "sleep", "ship")(message)
+
+    flow.run(handle, attempts=1)
+    names.clear()
+    assert (flow.skip()["outcome"], log) == ("acknowledged", ["ship"])
+
+
+def test_a_handler_that_returns_before_concurrent_steps_with_pending_undos_is_not_acknowledged(flow):
+    is_cancelled = []
+
+    async def handle(message):
+        if not is_cancelled:
+            await asyncio.gather(message.step.run("charge", list, undo=list), message.step.run("stock", list))
+            await message.step.sleep("sleep", DAY_MS)
+
+    flow.run(handle)
+    is_cancelled.append(True)
+    assert 'returned without calling step "charge"' in flow.skip()["reason"]
+
+
 def test_a_step_that_ran_alone_counts_after_concurrent_ones(flow, impatient):
     log = []
 

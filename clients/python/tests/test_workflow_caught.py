@@ -101,8 +101,8 @@ def test_a_task_that_reaches_its_step_before_a_slow_except_clause_does_is_no_div
     assert entries(flow.skip()) == ["failure charge", "run undo", "run audit", "sleep nap"]
 
 
-def test_a_deployment_may_add_a_step_to_a_clause_that_logs_a_value_which_the_record_lacks(flow):
-    error, steps, logged = ValueError(), ["invite"], []
+def test_a_clause_that_only_logs_a_value_which_the_record_lacks_continues(flow):
+    error, logged = ValueError(), []
     error.response = types.SimpleNamespace(status=402, text="funds")
 
     def handler(message):
@@ -110,10 +110,54 @@ def test_a_deployment_may_add_a_step_to_a_clause_that_logs_a_value_which_the_rec
             message.step.run("charge", lambda: fail(error))
         except ValueError as caught:
             logged.append(getattr(caught.response, "text", None))
-            for name in steps:
-                message.step.run(name, int)
+            message.step.run("invite", int)
         message.step.sleep("nap", DAY_MS)
+        message.step.run("audit", int)
 
     flow.run(handler, "blocking", attempts=1)
-    steps.append("audit")
-    assert (flow.skip()["state"], logged) == ("settled", ["funds", None])
+    assert (flow.skip()["outcome"], logged) == ("acknowledged", ["funds", None])
+
+
+class Declined(NonRetryableError):
+    reasons = ()
+
+
+def declined():
+    error = Declined(402, "funds")
+    error.body, error.reasons, error.__cause__ = {"status": 402, "code": "funds"}, ["funds"], HttpError()
+    return error
+
+
+OMITTED = {
+    "body.code": lambda error: error.body.get("code") == "funds",
+    "reasons": lambda error: "funds" in error.reasons,
+    "args": lambda error: error.args[0] == 402,
+    "__cause__": lambda error: isinstance(error.__cause__, HttpError),
+}
+
+
+@both_forms
+@pytest.mark.parametrize(
+    ("field", "other"), [*((field, "cancel") for field in OMITTED), ("reasons", "return"), ("reasons", "continue")]
+)
+def test_a_branch_on_a_value_which_the_record_lacks_makes_a_dead_letter(flow, form, field, other, monkeypatch):
+    monkeypatch.setattr(_step_scheduler, "SKIPPED_STEP_WAIT_S", 0.01)
+    effects = []
+
+    async def handler(message):
+        try:
+            await done(message.step.run("charge", lambda: fail(declined())))
+        except Declined as error:
+            await done(message.step.run("log", int))
+            if OMITTED[field](error):
+                await done(message.step.sleep("new-card", DAY_MS))
+            elif other == "cancel":
+                await done(message.step.run("cancel", lambda: effects.append("cancel")))
+            elif other == "continue":
+                await done(message.step.continue_as_new(None))
+
+    flow.run(handler, form)
+    found = flow.skip()
+    assert (found["state"], found["attempts"], effects) == ("dead", 1, [])
+    assert f'has read "{field}" of the error of step "charge"' in found["reason"]
+    assert 'has not called step "new-card"' in found["reason"]

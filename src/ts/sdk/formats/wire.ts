@@ -60,6 +60,8 @@ export interface StepJson {
   readonly version?: number;
   /** The other steps that have started and have no outcome, each with the version of its worker. */
   readonly started?: readonly { readonly name: string; readonly version: number }[];
+  /** The names of the waits that have begun, and have not ended. */
+  readonly waits?: readonly string[];
   /** The number of steps that an abort would undo. */
   readonly undos_pending?: number;
 }

@@ -1,10 +1,18 @@
 /** The fields of an error that a journal keeps. docs/internals/workflows.md has their format. */
+import { type InspectOptions, inspect } from 'node:util';
 import { ERROR_FIELDS_BYTES_MAX } from '../base/limits.js';
 
 /** The field that marks an error which is no refusal. */
 const EXHAUSTED = 'phxqueue:exhausted';
+/** The field that names the fields which a record lacks, separated by spaces. */
+const OMITTED = 'phxqueue:omitted';
+/** The most characters of those names. */
+const OMITTED_LENGTH_MAX = 256;
 /** A record has these apart from the other fields, or must not have them. */
-const RESERVED: readonly string[] = ['name', 'message', 'code', 'step', 'stack', 'constructor', '__proto__', EXHAUSTED];
+// biome-ignore format: the names share a line.
+const RESERVED: readonly string[] = [
+  'name', 'message', 'code', 'step', 'stack', 'constructor', '__proto__', EXHAUSTED, OMITTED,
+];
 /** The most fields of one object that are looked at. */
 const FIELDS_MAX = 256;
 
@@ -13,19 +21,22 @@ export function encodeFields(error: unknown, is_exhausted = false): string | und
   if (typeof error !== 'object' || error === null) return undefined;
   const all = new Set([...Object.getOwnPropertyNames(error), ...gettersOf(error)]);
   const names = [...all].filter((name) => !RESERVED.includes(name));
+  const omitted: string[] = [];
   const members = names.slice(0, FIELDS_MAX).flatMap((name) => {
-    const value = unlessThrowing(() => encodeField(Reflect.get(error, name)));
+    const original = unlessThrowing(() => Reflect.get(error, name));
+    const value = unlessThrowing(() => encodeField(original));
+    if (value === undefined && original !== undefined) omitted.push(name);
     return value === undefined ? [] : { name, text: `${JSON.stringify(name)}:${JSON.stringify(value)}` };
   });
   // A long text must not displace a status. Nor must the cause that a `StepFailedError` adds to the original's fields.
   members.sort((a, b) => Number(a.name === 'cause') - Number(b.name === 'cause') || a.text.length - b.text.length);
   if (is_exhausted) members.unshift({ name: EXHAUSTED, text: `"${EXHAUSTED}":true` });
-  let bytes = 1;
-  const kept = members.filter(({ text }) => {
-    bytes += Buffer.byteLength(text) + 1;
-    return bytes <= ERROR_FIELDS_BYTES_MAX;
-  });
-  return kept.length > 0 ? `{${kept.map(({ text }) => text).join()}}` : undefined;
+  const toText = (): string => {
+    const list = JSON.stringify(omitted.join(' ').slice(0, OMITTED_LENGTH_MAX));
+    return `{${[...members.map(({ text }) => text), ...(omitted.length > 0 ? [`"${OMITTED}":${list}`] : [])].join()}}`;
+  };
+  while (Buffer.byteLength(toText()) > ERROR_FIELDS_BYTES_MAX) omitted.push(members.pop()?.name ?? '');
+  return members.length + omitted.length > 0 ? toText() : undefined;
 }
 
 /** Whether the fields of a record say that its error is no refusal. */
@@ -42,6 +53,56 @@ export function restoreFields(error: Error, text: string | undefined): void {
     const enumerable = name !== 'cause';
     Object.defineProperty(error, name, { value, enumerable, writable: true, configurable: true });
   }
+}
+
+/** Calls `onRead` when code reads a part of a copy that its record lacks. The read gives what it would give anyway. */
+export function watchOmitted(copy: Error, text: string | undefined, onRead: (field: string) => void): void {
+  const fields: Record<string, unknown> = Object(JSON.parse(text ?? '{}'));
+  let is_printing = false;
+  const noteRead = (field: string): void => void (is_printing || onRead(field));
+  // `console.error` reads the cause, but chooses no branch.
+  const print = (_depth: number, options: InspectOptions): string => {
+    is_printing = true;
+    try {
+      return inspect(copy, { ...options, customInspect: false });
+    } finally {
+      is_printing = false;
+    }
+  };
+  Object.defineProperty(copy, inspect.custom, { value: print });
+  for (const name of Object.keys(fields)) {
+    const value: unknown = RESERVED.includes(name) ? undefined : Reflect.get(copy, name);
+    if (typeof value === 'object' && value !== null) Reflect.set(copy, name, watchObject(value, name, noteRead));
+  }
+  for (const name of String(fields[OMITTED] ?? '').match(/\S+/g) ?? []) {
+    const value = unlessThrowing(() => Reflect.get(copy, name));
+    Object.defineProperty(copy, name, {
+      configurable: true,
+      get() {
+        noteRead(name);
+        return value;
+      },
+      set(own: unknown) {
+        Object.defineProperty(copy, name, { value: own, writable: true });
+      },
+    });
+  }
+}
+
+/** An object in a copy lacks its original's class, and every field that is no number or boolean. */
+function watchObject(object: object, name: string, onRead: (field: string) => void): object {
+  const has = (target: object, key: string | symbol): boolean => {
+    if (typeof key === 'string' && key !== 'toJSON' && !(key in target)) onRead(`${name}.${key}`);
+    return key in target;
+  };
+  return new Proxy(object, {
+    has,
+    get: (target, key) => (has(target, key) ? Reflect.get(target, key) : undefined),
+    getPrototypeOf(target) {
+      onRead(`${name}.constructor`);
+      return Object.getPrototypeOf(target);
+    },
+  });
 }
 
 /** Gives a copy the class of its original. It hides the getters and conversions that fail for lack of unrecorded state. */

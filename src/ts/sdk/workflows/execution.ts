@@ -9,6 +9,7 @@ import { Actions } from './actions.js';
 import { BranchGuard, divergenceError } from './branch_guard.js';
 import { type Action, type Call, type CallKind, StepCall } from './call.js';
 import { CallRules } from './call_rules.js';
+import { watchOmitted } from './error_fields.js';
 import {
   type ErrorSummary,
   fromRecord,
@@ -48,6 +49,8 @@ export class Execution {
   readonly actions: Actions;
   readonly writer: JournalWriter;
   readonly stop: Stop;
+  /** The first part of a recorded error that the handler has read although the journal lacks it. */
+  omitted_read: { readonly step: string; readonly field: string } | undefined;
   readonly #lease: Lease;
   readonly #hooks: ExecutionHooks;
   readonly #order: OutcomeOrder;
@@ -425,6 +428,9 @@ export class Execution {
         const failure = decodeValue<ErrorSummary & { last_attempt?: boolean; next?: NextCall }>(entry.value);
         last_attempt = failure.last_attempt === true;
         const error = fromRecord(call.name, failure);
+        watchOmitted(error, failure.fields, (field) => {
+          this.omitted_read ??= { step: call.name, field };
+        });
         const { next } = failure;
         if (next && !this.#rules.has(next.step)) this.#branches.expect(call.name, error, this.#failures.count, next);
         throw error;

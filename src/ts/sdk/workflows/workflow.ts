@@ -74,6 +74,8 @@ export class Workflow implements WorkflowRun, ExecutionHooks {
       if (!is_recorded && this.#lease.handler.cannot_wait_in) return Promise.reject(execution.stop.atAbort());
       if (!is_recorded) return new Promise(() => undefined);
     }
+    const divergence = kind === 'continue' ? this.#changed?.findDivergence() : undefined;
+    if (divergence !== undefined) execution.stop.fail(divergence);
     return execution.start(name, kind, declaration ? this.starts.around(declaration, perform) : perform, read);
   }
 
@@ -115,6 +117,8 @@ export class Workflow implements WorkflowRun, ExecutionHooks {
     await this.execution.afterReturn();
     const { settlement, may_ack } = this.#lease;
     const would_ack = settlement === undefined && may_ack && !this.must_stop && this.execution.stop.error === undefined;
+    const divergence = would_ack ? this.#changed?.findDivergence() : undefined;
+    if (divergence !== undefined) throw divergence;
     const skipped = would_ack && this.has_undos ? this.#changed?.findSkippedUndo() : undefined;
     if (skipped !== undefined)
       throw missingUndoError(`the handler has returned without calling step "${skipped}", which has an undo`);

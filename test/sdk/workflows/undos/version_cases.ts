@@ -141,6 +141,31 @@ export function versionCases(url: string): void {
     like(t, shop.errors, [{ code: 'steps_changed' }]);
   });
 
+  test('a worker notices the rename of a concurrent step before an open wait', async (t) => {
+    const shop = await openShop(t, url, {}, { maxAttempts: 1 });
+    const order = (name: string) => (step: Step) =>
+      Promise.all([step.run(name, shop.act(name)), step.run('stock', () => 2)]);
+    await runUntilPacked(shop, order('charge'));
+    shop.work(({ step }) => order('pay')(step).then(() => step.waitFor('packed')));
+    t.is(await shop.end(), 'dead_lettered: charge');
+    like(t, shop.errors, [{ code: 'steps_changed' }]);
+  });
+
+  test('a handler that reaches its open wait may leave out concurrent steps', async (t) => {
+    const shop = await openShop(t, url, {}, { maxAttempts: 1 });
+    await runUntilPacked(shop, (step) => Promise.all(['a', 'b'].map((name) => step.run(name, () => 1))));
+    shop.work(({ step }) => step.waitFor('packed').then(() => step.run('ship', shop.act('ship'))));
+    t.is(await shop.end(), 'acknowledged: ship');
+  });
+
+  test('a handler that returns before concurrent steps with pending undos is not acknowledged', async (t) => {
+    const shop = await openShop(t, url);
+    await runUntilPacked(shop, (step) => Promise.all([shop.run(step, 'charge'), step.run('stock', () => 2)]));
+    shop.work(() => undefined);
+    t.is(await shop.end(), 'dead_lettered: charge');
+    like(t, shop.errors, [{ code: 'undo_missing' }]);
+  });
+
   test('a worker sends no second child for a renamed invoke, whatever its version', async (t) => {
     const shop = await openShop(t, url, {}, { maxAttempts: 1 });
     const shipments = await shop.newQueue();

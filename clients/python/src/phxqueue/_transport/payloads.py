@@ -115,6 +115,7 @@ STEP = Table(
         "concurrent": Field(17, "bool"),
         "started": Field(18, STARTED_STEP, "list"),
         "undos_pending": Field(19, "uint"),
+        "waits": Field(20, "text", "list"),
     }
 )
 PARENT = Table({"queue": Field(1, "text"), "group": Field(2, "text"), "id": Field(3, "text")})

@@ -1,12 +1,14 @@
 """Keeps a run from taking another branch after a recorded failure whose class it could not restore."""
 
+import functools
 import hashlib
 from dataclasses import dataclass
 
-from .._errors import PhxQueueError, mistake
+from .._errors import PhxQueueError, members_of, mistake
 from .._json import Json
 from .calls import OWN_PREFIX, StepCall
 from .changed_steps import EarlierSteps, SkippedStep
+from .error_fields import watch_omitted
 from .errors import has_lost_class
 from .failures import Failure
 from .journal import Journal, decode_value
@@ -63,9 +65,13 @@ class BranchGuard:
     def note_failure(self, failure: Failure, number: int) -> None:
         """Notes that a caller gets an error."""
         failed, finished = failure.call.name, self._journal.finished
-        if self._kind_of(failed) != "failure" or not has_lost_class(failure.error):
+        if self._kind_of(failed) != "failure":
             return
-        following = decode_value(finished[failed][1]["value"]).get("next")
+        record = decode_value(finished[failed][1]["value"])
+        copies = [(failure.error, record), *zip(members_of(failure.error), record.get("members", []), strict=False)]
+        for copy, each in copies:
+            watch_omitted(copy, each.get("fields"), functools.partial(self._earlier.note_omitted_read, failed))
+        following = record.get("next") if has_lost_class(failure.error) else None
         # The call may have been the reaction to another failure, whose record a crash has prevented.
         if following is None or self._kind_of(following.get("after", failed)) not in ("failure", "invoke"):
             return
@@ -75,6 +81,8 @@ class BranchGuard:
 
     def find_before(self, call: StepCall) -> Expectation | SkippedStep | None:
         """Returns the missing call that keeps the action of a call from starting."""
+        if call.kind == "continue" and self.find_divergence():
+            return self._earlier.find_skipped(call)
         if call.perform is None or call.is_nested or call.name.startswith(OWN_PREFIX):
             return None
         if not self._expected:
@@ -82,6 +90,10 @@ class BranchGuard:
         self._expected = [each for each in self._expected if each.next not in self._called]
         expected = next((each for each in self._expected if each.number < call.earlier_failures), None)
         return expected or self._earlier.find_skipped(call)
+
+    def find_divergence(self) -> PhxQueueError | None:
+        """Returns the error of a handler that has left out a call after it has read a value which a record lacks."""
+        return self._earlier.find_divergence()
 
     def find_skipped_undo(self) -> str | None:
         """Returns a step that an abort would undo, and that the handler has not called."""

@@ -1,10 +1,13 @@
-"""Keeps a worker from repeating the effect of a step that a deployment has renamed or moved."""
+"""Keeps a worker from repeating the effect of a step that a deployment has renamed or moved.
+
+It also keeps an `except` clause from taking another branch because its copy of an error lacks a value.
+"""
 
 import math
 from collections.abc import Container
 from dataclasses import dataclass
 
-from .._errors import PhxQueueError
+from .._errors import PhxQueueError, mistake
 from .._json import Json
 from .calls import OWN_PREFIX, StepCall
 from .journal import Journal
@@ -26,9 +29,13 @@ class SkippedStep:
     name: str
     # Whether the wait for its call has begun.
     is_awaited: bool = False
+    # Set if the copy of an error may be the reason.
+    divergence: PhxQueueError | None = None
 
     def to_error(self, call: StepCall) -> PhxQueueError:
         """The error of a run that would start the action of `call` instead."""
+        if self.divergence is not None:
+            return self.divergence
         problem = f'{call.label} would start, but the handler has not called step "{self.name}" of an earlier run'
         remedy = "to rename, insert or remove a step, raise the worker's option version, and branch on step.version"
         return PhxQueueError("steps_changed", f"{problem}: {remedy}")
@@ -52,10 +59,18 @@ class EarlierSteps:
         alone = [entry["name"] for entry in checked if not entry.get("concurrent")]
         self._all = _to_stack([*(entry["name"] for entry in recorded), *journal.begun])
         self._expected = _to_stack([*alone, *expected])
+        self._concurrent = _to_stack([entry["name"] for entry in checked if entry.get("concurrent")])
+        self._waits = _to_stack(journal.waits)
+        # The first part of a recorded error that the handler has read although the journal lacks it, after its step.
+        self._omitted_read: tuple[str, str] | None = None
         self._unfinished = {name for name, _ in unfinished}
         self._undoable = journal.begun if journal.has_pending_undos else []
         self._called = called
         self._skipped: SkippedStep | None = None
+
+    def note_omitted_read(self, step: str, field: str) -> None:
+        """Notes that the handler has read a value which its copy of a step's error lacks."""
+        self._omitted_read = self._omitted_read or (step, field)
 
     def find_uncalled(self) -> str | None:
         """Returns the oldest of these steps, including those that ran beside others."""
@@ -63,15 +78,38 @@ class EarlierSteps:
 
     def find_skipped(self, call: StepCall) -> SkippedStep | None:
         """Returns the step for which the action of a call must wait. One that has started before is not new."""
-        if (name := self._find_oldest(self._expected)) is None or call.name in self._unfinished:
+        if (name := self._find_missing()) is None or call.name in self._unfinished:
             return None
         if self._skipped is None or self._skipped.name != name:
             self._skipped = SkippedStep(name)
+        self._skipped.divergence = self.find_divergence()
         return self._skipped
 
     def find_skipped_undo(self) -> str | None:
         """Returns a step that an abort would undo, and that the handler has not called."""
-        return next((name for name in self._undoable if name not in self._called and name in self._expected), None)
+        uncalled = (name for name in self._undoable if name not in self._called)
+        return next((name for name in uncalled if name in self._expected or name in self._concurrent), None)
+
+    def find_divergence(self) -> PhxQueueError | None:
+        """Returns the error of a handler that has read such a value, and has left out a call."""
+        if self._omitted_read is None or (earlier := self._find_missing()) is None:
+            return None
+        step, field = self._omitted_read
+        cause = f'the handler has read "{field}" of the error of step "{step}", which the journal does not keep'
+        problem = f'{cause}, and has not called step "{earlier}" of an earlier run'
+        remedy = "branch on the error's class or code, or catch it inside the step, and then redrive the message"
+        return mistake(PhxQueueError("workflow_diverged", f"{problem}: {remedy}"))
+
+    def _find_missing(self) -> str | None:
+        """Returns a call that must precede any new action.
+
+        Concurrent steps count only on the way to an open wait, because an unchanged handler may otherwise call them
+        late. A wait may be removed, unless an error's copy can be the reason.
+        """
+        step, concurrent, wait = map(self._find_oldest, (self._expected, self._concurrent, self._waits))
+        if self._omitted_read is not None:
+            return step or concurrent or wait
+        return step if wait is None else step or concurrent
 
     def _find_oldest(self, names: list[str]) -> str | None:
         while names and names[-1] in self._called:

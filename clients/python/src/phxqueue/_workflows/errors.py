@@ -4,7 +4,7 @@ import contextlib
 import functools
 import math
 import traceback
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from .._errors import NonRetryableError, PhxQueueError, members_of, warn_once
 from .._json import Json, well_formed
@@ -40,6 +40,14 @@ class RecordedError(Exception):
     def __init__(self, step: str, name: str, message: str, code: str | float | None = None) -> None:
         Exception.__init__(self, message)
         vars(self).update(step=step, name=name, message=message, code=code)
+
+    # A type checker would accept every attribute of a class that has this method.
+    if not TYPE_CHECKING:
+
+        def __getattribute__(self, name: str) -> Any:
+            if on_read := super().__getattribute__("__dict__").get("_watched", {}).get(name):
+                on_read(name)
+            return super().__getattribute__(name)
 
     def __str__(self) -> str:
         return self.message

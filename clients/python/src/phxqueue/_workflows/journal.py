@@ -47,6 +47,8 @@ class Journal:
         self.has_pending_undos = bool(start.get("undos_pending"))
         # The other steps that have started and have no outcome, with the versions of their workers.
         self.started: dict[str, int] = {each["name"]: each.get("version", 0) for each in start.get("started", [])}
+        # The waits that have begun and not ended.
+        self.waits: list[str] = start.get("waits", [])
         self.worker_version = 0 if message._host is None else message._host.version
         # It is None until the workflow has begun.
         self.version: int | None = start.get("version", 0 if self.finished or self.unfinished else None)

@@ -228,12 +228,15 @@ class Workflow:
         if wait := self.scheduler.skipped_wait:
             return skipped_wait_error(wait, "returned")
         loss = self.find_ack_refusal() if self._lease.choice is None else None
-        return loss or self._awaits.find_left_behind() or self._failures.find_unseen() or self._find_skipped_undo()
+        return loss or self._awaits.find_left_behind() or self._failures.find_unseen() or self._find_skipped_call()
+
+    def _find_skipped_call(self) -> Exception | None:
+        would_ack = self._lease.choice is None and not self.scheduler.is_halted
+        return (self.scheduler.branches.find_divergence() or self._find_skipped_undo()) if would_ack else None
 
     def _find_skipped_undo(self) -> Exception | None:
         """The ack of a handler that returns early for a cancelled order would keep that order charged."""
-        would_ack = self._lease.choice is None and self._lease.defers_abort and not self.scheduler.is_halted
-        if not would_ack or (name := self.scheduler.branches.find_skipped_undo()) is None:
+        if not self._lease.defers_abort or (name := self.scheduler.branches.find_skipped_undo()) is None:
             return None
         return undeclared_undo_error(f'the handler has returned without calling step "{name}", which has an undo')
 

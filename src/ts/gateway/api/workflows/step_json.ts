@@ -39,6 +39,7 @@ export const Step = Type.Object(
         description:
           'For the `start`: the other steps that have started and have no outcome, each with the version of its worker.',
       }),
+      waits: Type.Array(Type.String(), { description: 'For the `start`: the waits that have begun and not ended.' }),
       undos_pending: Type.Integer({ ...Count, description: 'For the `start`: how many steps an abort would undo.' }),
       concurrent: Type.Boolean({ description: 'In a delivery with a `start`: another step ran beside this one.' }),
       nested: Type.Boolean({ description: 'In a delivery with a `start`: the step was recorded with `outer`.' }),
@@ -77,6 +78,7 @@ export function stepJson(entry: JournalEntry): Static<typeof Step> {
   if (entry.undoing) json.undoing = true;
   if (entry.is_sequential) json.is_sequential = true;
   if (entry.started.length > 0) json.started = entry.started;
+  if (entry.waits.length > 0) json.waits = entry.waits;
   if (entry.undos_pending > 0) json.undos_pending = entry.undos_pending;
   if (entry.concurrent) json.concurrent = true;
   if (entry.nested) json.nested = true;

@@ -1,7 +1,7 @@
 /** Reads the names and values of a journal's entries from the log. */
 import { decode, encode, type Init, type JournalDetails, type JournalEntry } from '../../../../protocol/messages.js';
 import { JOURNAL_BYTES_MAX } from '../../../../protocol/queues/limits.js';
-import { EntryKind, MISSED_SIGNAL, StepKind, valueFields } from '../../../../protocol/queues/workflows.js';
+import { EntryKind, isWait, MISSED_SIGNAL, StepKind, valueFields } from '../../../../protocol/queues/workflows.js';
 import { hashText } from '../../../delivery/names.js';
 import type { RecordReader } from '../../../host/record_reader.js';
 import type { LeaseGroup } from '../../../queue/lease_group.js';
@@ -76,18 +76,21 @@ function withProgress(
   const undos_pending = undos.statusOf(group, journal.key)?.pending ?? 0;
   const spawns = entries.filter(({ is_open, kind }) => is_open && kind === StepKind.spawn);
   const started = [...journals.sections.started.list(journal), ...spawns.map((each) => ({ ...each, version }))];
+  const waits = entries.filter(({ is_open, kind }) => is_open && isWait(kind));
+  const named = [...begun, ...started, ...waits];
   const nameIn = (record: Uint8Array = NO_BYTES): string => decode('JournalEntry', record).name;
   const build = (records: readonly Uint8Array[]): JournalEntry => ({
-    ...(start?.build(records.slice(begun.length + started.length)) ?? BLANK_START),
+    ...(start?.build(records.slice(named.length)) ?? BLANK_START),
     begun: records.slice(0, begun.length).map(nameIn),
     started: started.map((each, at) => ({ name: nameIn(records[begun.length + at]), version: each.version })),
+    waits: records.slice(named.length - waits.length, named.length).map(nameIn),
     undos_pending,
     version,
     has_undos,
     undoing,
     is_sequential,
   });
-  const records = [...begun, ...started, ...(start?.records ?? [])];
+  const records = [...named, ...(start?.records ?? [])];
   return [{ length: records.reduce((sum, { length }) => sum + length, 0), records, build }];
 }
 
