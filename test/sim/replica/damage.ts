@@ -1,6 +1,12 @@
 /** Corrupts the durable part of a simulated log, where the log guarantees to detect corruption. */
 import { RecordKind } from '../../../src/ts/wal/engine.js';
-import { recordBytes, SEGMENT_HEADER_BYTES, segmentName, segmentSeed } from '../../../src/ts/wal/format/format.js';
+import {
+  RECORD_HEADER_BYTES,
+  recordBytes,
+  SEGMENT_HEADER_BYTES,
+  segmentName,
+  segmentSeed,
+} from '../../../src/ts/wal/format/format.js';
 import { MARKS_NAME, readMarks } from '../../../src/ts/wal/format/marks.js';
 import { type ScannedRecord, scanSegment } from '../../../src/ts/wal/format/segment_scan.js';
 import type { Random } from '../../support/random.js';
@@ -12,6 +18,8 @@ import { type Inode, SECTOR_BYTES, type SimDisk } from '../../wal/sim_disk.js';
  */
 const AT_END_CHANCE = 0.7;
 const END_BYTES = 300;
+/** Most of this many newest entries are known to be chosen, and are not truncated yet. */
+const RECENT_ENTRIES = 20;
 
 /** A segment and its durable end according to the marks file. Corruption after `end` looks like a torn write. */
 interface DurableSegment {
@@ -40,6 +48,21 @@ export function damage(disk: SimDisk, identity: Uint8Array, random: Random): str
   const at = random.integer(at_end ? Math.max(0, end - END_BYTES) : 0, end - 1);
   xor(inode, at, 0b11 << random.integer(0, 6));
   return `two bits at byte ${at} of segment ${segment}`;
+}
+
+/**
+ * Like `damage`, in the body of a recent entry of one of `groups` Paxos groups. The replica must then fetch that entry
+ * before the group serves. Damage at a random place rarely has this effect.
+ */
+export function damageEntry(disk: SimDisk, identity: Uint8Array, groups: number, random: Random): string | null {
+  const entries = targetsOf(disk, identity).filter(
+    ({ kind, group, is_latest }) => kind === RecordKind.entry && group < groups && is_latest,
+  );
+  if (entries.length === 0) return null;
+  const target = random.pick(entries.slice(-RECENT_ENTRIES));
+  const at = target.offset + RECORD_HEADER_BYTES + random.integer(0, target.body_bytes - 1);
+  xor(target.in.inode, at, 0b11 << random.integer(0, 6));
+  return `two bits in the body of ${keyOf(target)}`;
 }
 
 /** Lists the intact records of a log, oldest first. Skips records whose repair is not durable yet. */

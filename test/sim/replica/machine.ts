@@ -8,7 +8,7 @@ import { type Identity, logIdentity } from '../../../src/ts/paxos/bootstrap/iden
 import type { NodeReport } from '../../../src/ts/paxos/bootstrap/node_report.js';
 import type { Replica as Address } from '../../../src/ts/paxos/replicated_log.js';
 import { SimDisk } from '../../wal/sim_disk.js';
-import { damage } from './damage.js';
+import { damage, damageEntry } from './damage.js';
 import { WALL_START_MS } from './faults.js';
 import type { FileOperation } from './files.js';
 import { afterPowerCut } from './power_cut.js';
@@ -364,15 +364,22 @@ export class Machine {
     ) {
       this.#restoreCopy(this.#copy);
     } else if (this.#world.strikes('restarts', plan.faults.damage) && this.#world.mayLoseDisk(this)) {
-      const what = damage(this.disk, logIdentity(this.identity), this.#world.random('damage'));
-      if (what === null) return;
-      this.damaged = true;
-      this.#repaired = false;
-      this.#world.trace(`${this.id} is damaged: ${what}`);
-      this.#world.sometimes('a disk is damaged');
+      this.#onDamaged(damage(this.disk, logIdentity(this.identity), this.#world.random('damage')));
     } else if (this.#copy === null && this.#world.strikes('restarts', old_copy)) {
       this.#copy = this.#copyOf(null);
+    } else if (this.#world.strikes('damaged entries', plan.faults.damage) && this.#world.mayLoseDisk(this)) {
+      const random = this.#world.random('damaged entries');
+      this.#onDamaged(damageEntry(this.disk, logIdentity(this.identity), plan.groups, random));
     }
+  }
+
+  /** `what` describes the damage, and is null if the log had nothing to damage. */
+  #onDamaged(what: string | null): void {
+    if (what === null) return;
+    this.damaged = true;
+    this.#repaired = false;
+    this.#world.trace(`${this.id} is damaged: ${what}`);
+    this.#world.sometimes('a disk is damaged');
   }
 
   get #othersFetch(): boolean {

@@ -119,7 +119,8 @@ export const MUTANTS: readonly PlantedMutant[] = [
   },
   {
     name: 'a joining replica votes before every group lists it',
-    violation: /votes under an identity whose data was lost|no convergence/,
+    // An assertion stops the replica before its first vote.
+    violation: /a member has an id in each group/,
     changes: [
       {
         file: 'paxos/bootstrap/machine.js',
@@ -162,7 +163,7 @@ export const MUTANTS: readonly PlantedMutant[] = [
   },
   {
     name: 'the log is truncated before the checkpoint is durable',
-    violation: MISSING_ENTRY,
+    violation: /truncates group \d+ for a checkpoint that is not durable/,
     changes: [
       {
         file: 'paxos/checkpoint/store.js',
@@ -173,7 +174,7 @@ export const MUTANTS: readonly PlantedMutant[] = [
   },
   {
     name: 'a group serves although entries that its checkpoint needs are missing',
-    violation: MISSING_ENTRY,
+    violation: /serves group \d+ without its entry/,
     changes: [
       {
         file: 'paxos/driver/recovery.js',

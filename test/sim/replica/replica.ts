@@ -10,7 +10,7 @@ import { appendDurably, CheckpointStore } from '../../../src/ts/paxos/checkpoint
 import { NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
 import { noopValue, originOf } from '../../../src/ts/paxos/core/value.js';
 import { PaxosNode } from '../../../src/ts/paxos/node.js';
-import { startupCorrectionPolicy } from '../../../src/ts/paxos/repair/entry_repair.js';
+import { isUnreadable, startupCorrectionPolicy } from '../../../src/ts/paxos/repair/entry_repair.js';
 import type { Command, StateMachine } from '../../../src/ts/paxos/replicated_log.js';
 import type { Runtime } from '../../../src/ts/paxos/runtime.js';
 import { entryOf, MARK_LEARNED, type StoredEntry } from '../../../src/ts/paxos/storage/records.js';
@@ -28,6 +28,7 @@ import type { Endpoint } from './network.js';
 import type { Service } from './scenario.js';
 import { SyntheticWriter } from './synthetic_records.js';
 import type { Timeline } from './timeline.js';
+import { checkTruncations } from './truncation_check.js';
 import { CONSUMER_GROUPS } from './workload.js';
 import type { World } from './world.js';
 
@@ -180,6 +181,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
       };
       const log = await repair.open(openEngine, startupCorrectionPolicy(plan.groups));
       this.log = log;
+      checkTruncations(this.#world, this.id, log);
       if (this.#machine.is_quarantined && log.groups().length === 0) await this.#beginAfterDamage(log);
       const synthetic = new SyntheticWriter(this.#world, this.#machine.synthetic, log, (error) => this.#fail(error));
       this.#synthetic = synthetic;
@@ -207,6 +209,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
       if (!this.alive) return;
       this.node = node;
       this.#started(log);
+      this.#checkSuspensions(node, log).catch((error: unknown) => this.#fail(error as Error));
       this.#appendSynthetic(synthetic, log);
       this.#makeCheckpoints(node);
       this.#service = this.#world.application?.serve?.(this, node, this.#environment()) ?? null;
@@ -440,6 +443,22 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
     if (log.recovery.torn_bytes > 0) world.sometimes('a torn tail is wiped');
     const unsure = this.#applied.some((applied, group) => (log.bounds(group)?.last ?? 0) > applied);
     if (unsure) world.sometimes('a restart with values not known to be chosen');
+  }
+
+  /**
+   * Checks that a group which has started with a damaged entry is suspended. Otherwise it forgets its later votes, which
+   * shows only if their values are needed before it has learned them again.
+   */
+  async #checkSuspensions(node: PaxosNode, log: LogEngine): Promise<void> {
+    const served = log.recovery.corrupt.flatMap(({ group, instance }) => {
+      if (group === null || instance === null || group >= this.#world.plan.groups) return [];
+      const { is_suspended, first_retained } = node.status(group);
+      return is_suspended || instance < first_retained ? [] : { group, instance };
+    });
+    for (const { group, instance } of served) {
+      if (await isUnreadable(log, group, instance))
+        this.#world.violation(`replica ${this.id} serves group ${group} without its entry ${instance}`);
+    }
   }
 
   async #transferLeadership(): Promise<void> {
