@@ -391,6 +391,24 @@ def test_an_undo_whose_lease_is_lost_is_told_to_stop_and_runs_again(flow, shop, 
     assert entries(found).count("run phxqueue:undo:charge") == 1
 
 
+@both_forms
+def test_a_refusal_is_undone_although_its_worker_has_given_up_a_lease_that_is_still_valid(flow, shop, form):
+    leases = []
+
+    async def handle(message):
+        await done(shop.run(message.step, "charge"))
+        leases.append(message._lease)
+        if len(leases) == 1:
+            # The worker's timer does this if the replies to its extensions are late.
+            message._session.io.post(message._lease._expire)
+            until(lambda: message._lease.abort_reason)
+        raise Refused("out of stock")
+
+    found = flow.run(handle, form)
+    assert (found["state"], shop.log) == ("dead", ["charge", "refund"])
+    assert "out of stock" in found["reason"]
+
+
 async def _async_undo():
     pass
 

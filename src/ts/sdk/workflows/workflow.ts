@@ -138,10 +138,9 @@ export class Workflow implements WorkflowRun, ExecutionHooks {
   }
 
   mustUndo(failure?: Problem): boolean {
-    const { abort_reason, settlement, may_ack } = this.#lease;
+    const { settlement, may_ack } = this.#lease;
     if (!this.starts.has_undos || settlement !== undefined || !may_ack) return false;
-    // The server might still accept the ack of a lost lease, so the undos must report that loss.
-    if (abort_reason !== undefined && failure !== undefined) return false;
+    // If the lease is given up, the undos fail the attempt. The server might still accept an ack or a dead letter.
     return this.#is_undoing || this.must_stop || this.#isRefusal(failure);
   }
 

@@ -5,6 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import type { RunOptions } from '../../../../src/ts/index.js';
 import { Message } from '../../../../src/ts/sdk/api/message.js';
+import { expiryError } from '../../../../src/ts/sdk/leases/lease.js';
 import { like } from '../../../support/like.js';
 import { until } from '../../../support/waiting.js';
 import { proxy } from '../../client/fake_server.js';
@@ -134,6 +135,19 @@ export function undoingCases(url: string): void {
     await closed;
     t.is(await shop.end(), 'dead_lettered: charge reserve -reserve -charge -reserve');
     like(t, shop.errors.at(-1), { code: 'lease_lost' });
+  });
+
+  test('a refusal is undone although its worker has given up a lease that is still valid', async (t) => {
+    const shop = await openShop(t, url);
+    let runs = 0;
+    shop.work(async (message) => {
+      await shop.run(message.step, 'charge');
+      // The worker's timer does this if the replies to its extensions are late.
+      if (++runs === 1) Message.leaseOf(message).abort(expiryError());
+      refuse();
+    });
+    t.is(await shop.end(), 'dead_lettered: charge -charge');
+    t.regex((await shop.status())?.reason ?? '', /refused/);
   });
 
   for (const has_sends of [false, true]) {

@@ -71,7 +71,8 @@ class Undoer:
             if isinstance(error, Exception) and not is_suspension(error):
                 self._failure = error
             if not self._has_started:
-                if lease.choice is not None or lease.abort_reason is not None or isinstance(error, Abandoned):
+                # If the lease is given up, `_run` releases it. The server might still accept a dead letter.
+                if lease.choice is not None or isinstance(error, Abandoned):
                     return None
                 if not self._scheduler.is_halted:
                     if error is None or not lease.defers_abort or not self._is_refusal(error):
