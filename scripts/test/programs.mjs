@@ -46,7 +46,7 @@ export async function pytest(part, env) {
   return [resultOf(outcome, count('passed'), count('failed') + count('error'))];
 }
 
-/** Runs the Rust tests of one part. The soak recovers from every disk image, and the other parts from a sample. */
+/** Runs the Rust tests of one part. The soak recovers from far more disk images than the other parts. */
 export async function cargo(part, env) {
   const reason = missingToolchain();
   if (reason !== null) {

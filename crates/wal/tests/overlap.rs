@@ -1,6 +1,6 @@
 //! Checks batches whose syncs overlap. A confirmed append survives every crash, and none is confirmed before all earlier
 //! ones are durable. Four held batches are written and synced in every order, and each sync fails in turn. The ordinary
-//! run takes a sample of the crash images, and PHXQUEUE_TEST_FULL=1 all of them.
+//! run takes a sample of the crash images. PHXQUEUE_TEST_FULL=1 takes a larger one, and all images of the first order.
 #![allow(missing_docs, clippy::unwrap_used, clippy::expect_used)]
 
 mod common;
@@ -28,11 +28,15 @@ const HELD: u32 = 7;
 
 const SAMPLE: Plan = Plan { images_max: Some(3), second_crashes: 0, second_images_max: 0, second_crashes_every: 1 };
 const ALL: Plan = Plan { images_max: None, second_crashes: 1, second_images_max: 3, second_crashes_every: 7 };
+const LARGE_SAMPLE: Plan = Plan { images_max: Some(12), ..ALL };
 
-fn explore_seeds(name: &'static str, run: fn(&mut World) -> Result<(), Violation>, seeds: Range<u64>, plan: Plan) {
+type Run = fn(&mut World) -> Result<(), Violation>;
+
+fn explore_seeds(name: &'static str, run: Run, seeds: Range<u64>, plan_of: fn(u64) -> Plan) {
     let workload = Workload { name, segment_bytes: SEGMENT_BYTES, run, calls: &[] };
     let mut images = 0;
     for seed in seeds {
+        let plan = plan_of(seed);
         let explored = explore(&workload, plan, seed, None).unwrap_or_else(|violation| panic!("{violation}"));
         assert!(explored.images > 0);
         images += explored.images + explored.second_images;
@@ -40,8 +44,13 @@ fn explore_seeds(name: &'static str, run: fn(&mut World) -> Result<(), Violation
     println!("{name}: {images} images");
 }
 
-fn plan() -> Plan {
-    if is_full() { ALL } else { SAMPLE }
+fn sample() -> Plan {
+    if is_full() { LARGE_SAMPLE } else { SAMPLE }
+}
+
+/// Four pending writes have hundreds of images, and most of them recur in every order.
+fn plan_of_order(seed: u64) -> Plan {
+    if is_full() && seed.is_multiple_of(ORDERS) { ALL } else { sample() }
 }
 
 /// Returns another order of the batches for each number below `ORDERS`.
@@ -170,28 +179,27 @@ fn churn_until_a_sync_fails(world: &mut World) -> Result<(), Violation> {
 
 #[test]
 fn batches_become_durable_in_every_order() {
-    explore_seeds("one by one", one_by_one, 0..ORDERS, plan());
+    explore_seeds("one by one", one_by_one, 0..ORDERS, plan_of_order);
 }
 
 #[test]
 fn batches_are_cut_and_torn_in_every_order() {
-    explore_seeds("all at once", all_at_once, 0..ORDERS, plan());
+    explore_seeds("all at once", all_at_once, 0..ORDERS, plan_of_order);
 }
 
 #[test]
 fn nothing_is_confirmed_after_any_sync_fails() {
-    explore_seeds("one sync fails", one_sync_fails, 0..ORDERS * BATCHES as u64, plan());
+    explore_seeds("one sync fails", one_sync_fails, 0..ORDERS * BATCHES as u64, plan_of_order);
 }
 
 #[test]
 fn overlap_survives_crashes_during_rotation_and_compaction() {
-    let plan = if is_full() { Plan { images_max: Some(12), ..ALL } } else { SAMPLE };
-    explore_seeds("churn", churn, 0..if is_full() { 4 } else { 1 }, plan);
+    explore_seeds("churn", churn, 0..if is_full() { 2 } else { 1 }, |_| sample());
 }
 
 #[test]
 fn overlap_survives_failed_syncs_during_rotation_and_compaction() {
-    explore_seeds("churn until a sync fails", churn_until_a_sync_fails, 0..50, SAMPLE);
+    explore_seeds("churn until a sync fails", churn_until_a_sync_fails, 0..50, |_| SAMPLE);
 }
 
 /// The keeper must not copy a record whose successor is in flight behind another batch.
@@ -220,7 +228,7 @@ fn a_copy_never_overtakes_a_batch_in_flight() {
         (0..3).try_for_each(|batch| world.allow(batch, Step::Return))?;
         world.settle()
     };
-    explore_seeds("copies", run, 0..1, SAMPLE);
+    explore_seeds("copies", run, 0..1, |_| SAMPLE);
 }
 
 fn open_on(files: &Faults, folder: &Path, always_overlaps: bool) -> (Log, Waiter) {

@@ -29,6 +29,16 @@ async function assertClean(t: ExecutionContext, args: readonly string[]): Promis
   return report;
 }
 
+// It comes first, because a soak of a few hours ends before the last of the long campaigns.
+campaignTest('power cuts lose nothing while the logs overlap their syncs', async (t) => {
+  const kinds = ['power cut of a node', 'power cut of the majority', 'power cut of all nodes'];
+  const args = ['--short', '--rate', '500', '--sync-ms', '20', '--faults', '9', '--kinds', ...kinds];
+  const report = await campaign(t, args);
+  t.log(report.faults, report.effects);
+  t.deepEqual(report.violations, []);
+  t.true((report.effects['syncs overlapped'] ?? 0) > 0, 'syncs have overlapped');
+});
+
 // The long campaign has parts, because two cores cannot carry all workloads at once.
 campaignTest(`dead letters, sagas and priorities keep their guarantees through ${FAULTS} faults`, (t) =>
   assertClean(t, ['--one-store', '--workloads', 'dead_letter_queue', 'sagas', 'priorities']),
@@ -56,15 +66,6 @@ if (HAS_GO) {
     assertClean(t, ['--one-store', '--workloads', 'parcels']),
   );
 }
-
-campaignTest('power cuts lose nothing while the logs overlap their syncs', async (t) => {
-  const kinds = ['power cut of a node', 'power cut of the majority', 'power cut of all nodes'];
-  const args = ['--short', '--rate', '500', '--sync-ms', '20', '--faults', '9', '--kinds', ...kinds];
-  const report = await campaign(t, args);
-  t.log(report.faults, report.effects);
-  t.deepEqual(report.violations, []);
-  t.true((report.effects['syncs overlapped'] ?? 0) > 0, 'syncs have overlapped');
-});
 
 campaignTest('a campaign catches a log that skips its sync', async (t) => {
   // The kernel may write some data back by itself. The nodes then notice their loss and refuse to vote, which does not
