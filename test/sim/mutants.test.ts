@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs';
 import test from 'ava';
 import { mutatedFiles } from '../support/mutants.js';
 import { failuresInTap, isCatch, MUTANT_SETS } from './mutants.js';
@@ -7,6 +8,10 @@ const MUTANTS = new Set(MUTANT_SETS.flatMap(({ mutants }) => mutants));
 
 test('every mutant applies to the compiled code', (t) => {
   for (const mutant of MUTANTS) t.notThrows(() => mutatedFiles(mutant));
+});
+
+test('the test file of every mutant exists', (t) => {
+  for (const { test_file } of MUTANTS) if (test_file !== undefined) t.true(existsSync(`dist/${test_file}`), test_file);
 });
 
 test('no mutant accepts an arbitrary failure', (t) => {

@@ -1,5 +1,7 @@
 import test from 'ava';
+import { mutatedFiles } from '../../support/mutants.js';
 import { checkAges, checkRestore, type Delivery, type Entry } from './checker.js';
+import { MUTANTS } from './mutants.js';
 
 const MARK = { began_ms: 100, ended_ms: 110 };
 /** The times of each message's send, confirmation, handling and confirmed ack. */
@@ -52,4 +54,8 @@ test('the checker finds an age that is too low or too high, and counts no later 
   t.is(checkAge(5_050), '');
   t.regex(checkAge(3_999), /the newest stored mark was 5000 ms old/);
   t.regex(checkAge(6_201), /a stored mark was less than 5200 ms old/);
+});
+
+test('every mutant of the backup campaign applies to the compiled code', (t) => {
+  for (const mutant of MUTANTS) t.notThrows(() => mutatedFiles(mutant));
 });

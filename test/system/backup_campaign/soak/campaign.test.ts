@@ -1,27 +1,10 @@
 /** Runs backup campaigns with random faults, and shows that they can fail. */
 import { cpSync, symlinkSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { copyProject, type PlantedMutant } from '../../../support/mutants.js';
+import { copyProject } from '../../../support/mutants.js';
 import { SEED } from '../../../support/seeded.js';
 import { backupCampaign, backupCampaignTest } from '../campaign_setup.js';
-
-const MUTANTS: readonly PlantedMutant[] = [
-  {
-    name: 'a restore leaves out the values after the base',
-    changes: [{ file: 'restore/from_series.js', from: 'yield* spool.values(', to: 'void spool.values(' }],
-    violation: /messages are lost/,
-  },
-  {
-    name: 'a restore leaves out the acks after the base',
-    changes: [{ file: 'restore/from_series.js', from: 'marked.first_cut.instance', to: 'entry.first_cut.instance' }],
-    violation: /messages are delivered again/,
-  },
-  {
-    name: 'the age of the mark does not grow during an outage',
-    changes: [{ file: 'backup/follow/follower.js', from: ' + performance.now() - this.#clock.local_ms', to: '' }],
-    violation: /the metric gave an age/,
-  },
-];
+import { MUTANTS } from '../mutants.js';
 
 // A short `--keep` adds changes of the series and pruning. `--bulk` adds checkpoints, and marks that need several objects.
 for (const [index, flags] of ['--keep 7d', '--keep 40s', '--bulk'].entries()) {

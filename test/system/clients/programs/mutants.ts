@@ -35,3 +35,16 @@ export const SAGA_MUTANTS: readonly PlantedMutant[] = [
   },
   { name: 'a replacement waits for no running child', violation: /^step of a replaced child:/, changes: [NO_WAIT] },
 ];
+
+/** Replaces the function `target` in a module of `phxqueue._workflows` by one that returns `result`. */
+export interface PythonMutant {
+  readonly module: string;
+  readonly target: string;
+  readonly result: 'True' | 'False';
+}
+
+/** The bugs in the Python client, for the sagas and for the workflows with undos. */
+export const PYTHON_MUTANTS = {
+  lost_lease: { module: 'workflow', target: 'Workflow._stop_at_loss', result: 'False' },
+  refusal: { module: 'undoer', target: 'is_refusal', result: 'True' },
+} as const satisfies Record<string, PythonMutant>;

@@ -1,8 +1,9 @@
 /** Tests the checker of the generated handlers that soak/programs.test.ts runs. */
+import { readFileSync } from 'node:fs';
 import test from 'ava';
 import { mutatedFiles } from '../../../support/mutants.js';
 import { findDifferentPaths, findRepeatedActions, type SeenEvent } from './checker.js';
-import { SAGA_MUTANTS } from './mutants.js';
+import { PYTHON_MUTANTS, SAGA_MUTANTS } from './mutants.js';
 
 const process_of_test: SeenEvent['process'] = { was_killed: false };
 
@@ -33,4 +34,11 @@ test('the checker notices a repeated action, unless its worker was killed before
 
 test('every mutant of the sagas applies to the compiled code', (t) => {
   for (const mutant of SAGA_MUTANTS) t.notThrows(() => mutatedFiles(mutant));
+});
+
+test('every Python mutant replaces a function that its module calls', (t) => {
+  for (const { module, target } of Object.values(PYTHON_MUTANTS)) {
+    const source = readFileSync(`clients/python/src/phxqueue/_workflows/${module}.py`, 'utf8');
+    t.regex(source, new RegExp(`(?<!def )\\b${target.split('.').at(-1)}\\(`));
+  }
 });

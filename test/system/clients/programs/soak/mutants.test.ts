@@ -8,23 +8,23 @@ import { copyProject } from '../../../../support/mutants.js';
 import { SEED } from '../../../../support/seeded.js';
 import { TEST_TIMEOUT_MS } from '../../../../support/waiting.js';
 import { findWrongEffects, type History } from '../effects.js';
-import { SAGA_MUTANTS } from '../mutants.js';
+import { PYTHON_MUTANTS, type PythonMutant, SAGA_MUTANTS } from '../mutants.js';
 import { runSagas } from '../saga_campaign.js';
 import { runTrees } from '../undos/campaign.js';
 import { UNDO_MUTANTS } from '../undos/mutants.js';
 import { nodeWorker } from '../worker_process.js';
 
 const WAVES_MAX = 100;
-const PYTHON_MUTANT = `
+
+/** The command of a Python worker that has a bug. */
+function pythonWorker({ module, target, result }: PythonMutant): string[] {
+  const program = `
 import runpy
-from phxqueue._workflows.workflow import Workflow
-Workflow._stop_at_loss = lambda *_: False
+from phxqueue._workflows import ${module}
+${module}.${target} = lambda *_: ${result}
 runpy.run_path("test/system/clients/programs/worker.py", run_name="__main__")`;
-const PYTHON_UNDO_MUTANT = `
-import runpy
-from phxqueue._workflows import undoer
-undoer.is_refusal = lambda _: True
-runpy.run_path("test/system/clients/programs/worker.py", run_name="__main__")`;
+  return [PYTHON, '-c', program, 'sync'];
+}
 
 /** Starts a node of a checkout, and resolves to its URL. */
 async function startNodeOf(t: ExecutionContext, checkout: string): Promise<string> {
@@ -59,7 +59,7 @@ for (const mutant of SAGA_MUTANTS) {
 }
 
 (HAS_PYTHON ? test.serial : test.serial.skip)('a lost lease fails a call in Python', (t) =>
-  assertCaught(t, '.', [PYTHON, '-c', PYTHON_MUTANT, 'sync'], /^catch without a cause:/),
+  assertCaught(t, '.', pythonWorker(PYTHON_MUTANTS.lost_lease), /^catch without a cause:/),
 );
 
 for (const mutant of UNDO_MUTANTS) {
@@ -70,5 +70,5 @@ for (const mutant of UNDO_MUTANTS) {
 }
 
 (HAS_PYTHON ? test.serial : test.serial.skip)('undos: Python takes used-up attempts for a refusal', (t) =>
-  assertTreesCatch(t, '.', [PYTHON, '-c', PYTHON_UNDO_MUTANT, 'sync'], /^undo without a cause:/),
+  assertTreesCatch(t, '.', pythonWorker(PYTHON_MUTANTS.refusal), /^undo without a cause:/),
 );
