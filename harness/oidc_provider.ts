@@ -21,6 +21,14 @@ const LIFETIME_S = 3_600;
 const LOGIN_FORM = `<form method="post"><label>User name <input name="name"></label>
   <button>Continue</button><button name="refuses" value="yes">Refuse</button></form>`;
 
+let signing_key: KeyObject | undefined;
+
+/** The providers of a process share one key, because generating it takes longer than most tests. */
+function signingKey(): KeyObject {
+  signing_key ??= generateKeyPairSync('rsa', { modulusLength: 2048 }).privateKey;
+  return signing_key;
+}
+
 /** Options of a {@link TestProvider}. */
 export interface TestProviderOptions {
   /** The groups of each user name. The name is the subject, and NAME@example.com is the e-mail address. */
@@ -64,7 +72,7 @@ export class TestProvider {
   is_down = false;
   readonly #session_ids = new Set<string>();
   readonly #folder: string;
-  readonly #key: KeyObject = generateKeyPairSync('rsa', { modulusLength: 2048 }).privateKey;
+  readonly #key: KeyObject = signingKey();
   readonly #provider: Provider;
   readonly #server: Server;
 
