@@ -16,9 +16,18 @@ const FILES_MAX = 2 * FILES_MIN + 1;
 const IDLE_SHARE_MIN = 0.06;
 const POLL_MS = 500;
 /** A process that has grown beyond this size gets no further file. */
-const RSS_BYTES_MAX = 600 * 2 ** 20;
+const RSS_BYTES_MAX = 700 * 2 ** 20;
 /** How long a process may take to exit before it is killed. */
 const EXIT_WITHIN_MS = 5_000;
+
+/** These options trade about 100 MB of memory for fewer garbage collections, and keep compiled code for later files. */
+const V8_OPTIONS = [
+  '--min-semi-space-size=32',
+  '--max-semi-space-size=32',
+  '--initial-old-space-size=200',
+  '--no-parallel-scavenge',
+  '--no-flush-bytecode',
+];
 
 /** Code that measures the memory of its process or sets V8's options. That process starts with V8's defaults. */
 const NEEDS_V8_DEFAULTS = /\bprocess\.memoryUsage\b|\b(?:setFlagsFromString|getHeapStatistics)\(/;
@@ -123,7 +132,7 @@ class Worker {
     this.#child = fork(new URL('worker.mjs', import.meta.url), flags, {
       cwd: root,
       env: { NODE_ENV: 'test', ...env },
-      execArgv: [],
+      execArgv: flags.includes('--v8-defaults') ? [] : V8_OPTIONS,
       stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
     });
     // A server that a failed test leaves behind may hold these pipes open.

@@ -13,6 +13,9 @@ const unhandled = new Map();
 const umask = process.umask();
 let runs = 0;
 
+// The programs that a test forks would inherit the pool's options for V8.
+process.execArgv = [];
+
 process.on('unhandledRejection', (reason, promise) => unhandled.set(promise, reason));
 process.on('rejectionHandled', (promise) => unhandled.delete(promise));
 process.on('uncaughtException', crash);
