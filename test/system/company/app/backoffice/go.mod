@@ -1,0 +1,7 @@
+module backoffice
+
+go 1.24
+
+require phxqueue v0.0.0
+
+replace phxqueue => ../../../../../clients/go
