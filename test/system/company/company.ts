@@ -141,7 +141,7 @@ export class Company {
   async exhaust(queue: string): Promise<void> {
     const hasDead = async (): Promise<boolean> => {
       await skipWaits((await this.client()).queue(queue));
-      return (await this.counts(queue)).dead > 0;
+      return ((await this.counts(queue)).dead ?? 0) > 0;
     };
     await until(`${queue} has a dead letter`, hasDead, POLL_MS);
   }
@@ -152,7 +152,7 @@ export class Company {
     for (const queue of QUEUES) {
       await until(`${queue} has no attempt running`, async () => (await this.counts(queue)).inFlight === 0, POLL_MS);
       await skipWaits((await this.client()).queue(queue));
-      if ((await this.counts(queue)).dead > 0) await this.phxqueue(`dead-letters redrive ${queue} --all`);
+      if (((await this.counts(queue)).dead ?? 0) > 0) await this.phxqueue(`dead-letters redrive ${queue} --all`);
     }
   }
 
