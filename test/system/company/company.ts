@@ -15,6 +15,8 @@ import { APPLICATIONS, type Release, type Site } from './site.js';
 export const PERIOD_S = 15;
 export const QUEUES = ['orders', 'ledger', 'mails', 'invoices', 'billing-runs'];
 const POLL_MS = 100;
+/** The default, whose backoffs add up to about eleven hours. */
+const ATTEMPTS = 25;
 
 /** The addresses of one node. Its name is that of its certificate. */
 export interface Machine {
@@ -137,13 +139,18 @@ export class Company {
     return (await this.client()).queue(queue).group().info();
   }
 
-  /** Skips the backoffs of a queue until a message has used up its attempts. */
-  async exhaust(queue: string): Promise<void> {
+  /** Skips the backoffs of a queue until it has a dead letter, and one for each of the given orders or accounts. */
+  async exhaust(name: string, ...subjects: string[]): Promise<void> {
+    const queue = (await this.client()).queue<{ id?: string; account?: string } | null>(name);
+    const dead = new Map<string | undefined, number>();
     const hasDead = async (): Promise<boolean> => {
-      await skipWaits((await this.client()).queue(queue));
-      return ((await this.counts(queue)).dead ?? 0) > 0;
+      await skipWaits(queue);
+      for await (const { body, attempts } of queue.deadLetters()) dead.set(body?.id ?? body?.account, attempts);
+      return dead.size > 0 && subjects.every((subject) => dead.has(subject));
     };
-    await until(`${queue} has a dead letter`, hasDead, POLL_MS);
+    await until(`${name} has its dead letters`, hasDead, POLL_MS);
+    for (const attempts of dead.values())
+      if (attempts !== ATTEMPTS) this.world.site.findings.push(`${name} has a dead letter after ${attempts} attempts`);
   }
 
   /** Brings the providers back, lets the last backoffs pass, and redrives the dead letters. */
@@ -170,7 +177,11 @@ export class Company {
     return {
       orders,
       entries: Object.fromEntries(accounts.map(({ account, count }) => [account, count])),
-      subscribers: await select('select name, active from subscribers'),
+      subscribers: (await select('select * from subscribers')).map(({ name, joined_at, left_at }) => ({
+        name,
+        joined_at: joined_at.toISOString(),
+        left_at: left_at?.toISOString(),
+      })),
       periods,
       history_lost: this.history_lost,
     };

@@ -8,10 +8,12 @@ const RECORDS: Records = {
   ],
   entries: { savings: 2 },
   subscribers: [
-    { name: 'ada', active: true },
-    { name: 'bob', active: false },
+    { name: 'ada', joined_at: '2030-01' },
+    { name: 'bob', joined_at: '2030-01', left_at: '2030-04' },
+    { name: 'cy', joined_at: '2030-01', left_at: '2030-06' },
+    { name: 'dee', joined_at: '2030-06' },
   ],
-  periods: ['may'],
+  periods: ['2030-05'],
   history_lost: [],
 };
 
@@ -19,7 +21,8 @@ const RECORDS: Records = {
 const RIGHT = [
   ...['charge sold 5', 'reserve sold', 'mail sold', 'ship sold'],
   ...['charge undone 7', 'reserve undone', 'release undone', 'refund undone 7'],
-  ...['post savings 1', 'post savings 2', 'bill ada_may', 'mail ada_may', 'mail accounting_may'],
+  ...['post savings 1', 'post savings 2'],
+  ...['bill ada_2030-05', 'mail ada_2030-05', 'bill cy_2030-05', 'mail cy_2030-05', 'mail accounting_2030-05'],
 ];
 
 function findings(remove: readonly string[], add: readonly string[], changes: Partial<Records> = {}): string {
@@ -52,11 +55,29 @@ const WRONG: [title: string, remove: string[], add: string[], finding: RegExp][]
   ['entries out of order', ['post savings 1'], ['post savings 1'], /entries 2 1 instead/],
   ['a lost entry', ['post savings 2'], [], /entries 1 instead/],
   ['a repeated entry', [], ['post savings 2'], /entries 1 2 2 instead/],
-  ['a second bill', [], ['bill ada_may'], /ada may: billed 2 times/],
-  ['a second bill of a former subscriber', [], ['bill bob_may', 'bill bob_may'], /bob may: billed 2 times/],
-  ['a missing bill', ['bill ada_may'], [], /billed 0 times/],
-  ['a bill without its mail', ['mail ada_may'], [], /0 mails for 1 bills/],
-  ['a repeated run', [], ['mail accounting_may'], /2 reports/],
+  ['a second bill', [], ['bill ada_2030-05'], /ada 2030-05: billed 2 times/],
+  [
+    'a bill for a period after the subscription',
+    [],
+    ['bill bob_2030-05', 'mail bob_2030-05'],
+    /bob 2030-05: billed 1 times/,
+  ],
+  [
+    'a bill for a period before the subscription',
+    [],
+    ['bill dee_2030-05', 'mail dee_2030-05'],
+    /dee 2030-05: billed 1 times/,
+  ],
+  [
+    'a missing bill of one who has left since',
+    ['bill cy_2030-05', 'mail cy_2030-05'],
+    [],
+    /cy 2030-05: billed 0 times/,
+  ],
+  ['a missing mail of one who has left since', ['mail cy_2030-05'], [], /cy 2030-05: 0 mails for 1 bills/],
+  ['a missing bill', ['bill ada_2030-05'], [], /billed 0 times/],
+  ['a bill without its mail', ['mail ada_2030-05'], [], /0 mails for 1 bills/],
+  ['a repeated run', [], ['mail accounting_2030-05'], /2 reports/],
   ['an effect that nobody asked for', [], ['charge stranger 1'], /unrequested charge/],
 ];
 

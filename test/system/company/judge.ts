@@ -18,13 +18,20 @@ export interface Order {
   readonly answers: readonly string[];
 }
 
+/** Owes one bill for each period that starts during the subscription. */
+export interface Subscriber {
+  readonly name: string;
+  readonly joined_at: string;
+  readonly left_at?: string;
+}
+
 /** The company's own records. */
 export interface Records {
   readonly orders: readonly Order[];
   /** The number of accepted entries of each account. */
   readonly entries: Readonly<Record<string, number>>;
-  /** One who has left may lack bills. */
-  readonly subscribers: readonly { readonly name: string; readonly active: boolean }[];
+  readonly subscribers: readonly Subscriber[];
+  /** The start of each billing period. All times are in ISO 8601 and UTC, so they compare as texts. */
   readonly periods: readonly string[];
   /** The orders that a restore has made the dead letter `history_lost`. */
   readonly history_lost: readonly string[];
@@ -53,9 +60,10 @@ export function judge(ledger: readonly Effect[], records: Records): string[] {
   for (const period of periods) {
     const reports = about(`accounting ${period}`).length;
     if (reports !== 1) findings.push(`run ${period}: ${reports} reports`);
-    for (const { name, active } of subscribers) {
+    for (const { name, joined_at, left_at } of subscribers) {
+      const owed = joined_at <= period && (left_at === undefined || period < left_at) ? 1 : 0;
       const { bill, mail } = count(about(`${name} ${period}`));
-      if (bill > 1 || (active && bill === 0)) findings.push(`invoice ${name} ${period}: billed ${bill} times`);
+      if (bill !== owed) findings.push(`invoice ${name} ${period}: billed ${bill} times instead of ${owed}`);
       else if (mail !== bill) findings.push(`invoice ${name} ${period}: ${mail} mails for ${bill} bills`);
     }
   }

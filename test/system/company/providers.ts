@@ -14,8 +14,9 @@ export class Providers {
   readonly ledger: (Effect & { readonly key: string; readonly stage: string })[] = [];
   /** The requests that came with the key of another. */
   readonly conflicts = new Set<string>();
-  /** The actions that have an outage. */
-  readonly down = new Set<Action>();
+  /** What has an outage: an action, or only one `action subject`. */
+  readonly down = new Set<Action | `${Action} ${string}`>();
+  loses_replies = true;
   /** Labels the new effects. */
   stage = '';
   readonly #requests = new Map<string, string>();
@@ -63,8 +64,8 @@ export class Providers {
     const action = request.url?.slice(1) as Action;
     const key = String(request.headers['idempotency-key']);
     const body = await text(request);
-    if (this.down.has(action)) return 503;
     const { actionKey, ...fields } = JSON.parse(body);
+    if (this.down.has(action) || this.down.has(`${action} ${fields.subject}`)) return 503;
     const call = `${action} ${body}`;
     const first = this.#requests.get(key);
     if (first !== undefined && first !== call) {
@@ -76,7 +77,7 @@ export class Providers {
       if (actionKey === undefined) this.ledger.push({ action, key, stage: this.stage, ...fields });
       else this.#reverse(action, actionKey);
     }
-    const is_lost = first === undefined && this.#requests.size % LOST_REPLY_EVERY === 0;
+    const is_lost = this.loses_replies && first === undefined && this.#requests.size % LOST_REPLY_EVERY === 0;
     await this.#delays.get(`${action} ${fields.subject}`);
     return is_lost ? 500 : 200;
   }

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { skipWaits, untilIdle } from '../../../src/ts/testing.js';
 import { Run } from '../../support/processes.js';
 import { until } from '../../support/waiting.js';
-import { type Company, type Machine, QUEUES } from './company.js';
+import { type Company, type Machine, PERIOD_S, QUEUES } from './company.js';
 
 const RIGHTS = {
   relay: '--send orders --send ledger',
@@ -85,17 +85,37 @@ async function deploy(company: Company): Promise<void> {
   for (const id of ['mid-deployment', 'new-version', 'old-shipped', 'old-cancelled']) await customers.awaitOutcome(id);
 }
 
+/** The outage outlasts all retries, and the customers keep acting on orders and accounts that have dead letters. */
 async function outage(company: Company): Promise<void> {
-  const { customers, providers } = company.world;
+  const { site, customers, providers } = company.world;
+  const orders = ['refund-in-outage', 'packed-while-dead', 'cancelled-while-dead'];
   await customers.place('refund-in-outage');
   await company.done('mail', 'refund-in-outage');
+  // A message may have one attempt left when the outage ends, and a lost reply would end it after the redrive.
+  providers.loses_replies = false;
   for (const action of ['charge', 'refund', 'bill', 'post'] as const) providers.down.add(action);
   await customers.ask('cancel', { id: 'refund-in-outage' });
-  await customers.place('charge-in-outage');
-  await customers.ask('pack', { id: 'charge-in-outage' });
-  await Promise.all(['orders', 'invoices', 'ledger'].map((queue) => company.exhaust(queue)));
+  await customers.place('packed-while-dead', 'cancelled-while-dead');
+  await customers.deposit('blocked-account');
+  await Promise.all([
+    company.exhaust('orders', ...orders),
+    company.exhaust('invoices'),
+    company.exhaust('ledger', 'blocked-account'),
+  ]);
+  await customers.ask('pack', { id: 'packed-while-dead' });
+  await customers.ask('cancel', { id: 'cancelled-while-dead' });
+  await company.relayed();
+  const { stdout, stderr } = await site.attempt(company.release, 'cluster status');
+  if (!/blocks? \d+ keys? of ledger/.test(stdout + stderr)) site.findings.push('the status names no blocked key');
+
+  // The bank returns before the redrive, so only the blocked key keeps the second entry from passing the first.
+  providers.down.delete('post');
+  await customers.deposit('blocked-account');
+  await customers.deposit('free-account');
+  await company.done('post', 'free-account');
   await company.endOutage();
-  for (const id of ['refund-in-outage', 'charge-in-outage']) await customers.awaitOutcome(id);
+  for (const id of orders) await customers.awaitOutcome(id);
+  providers.loses_replies = true;
 }
 
 async function cancel(company: Company): Promise<void> {
@@ -197,15 +217,18 @@ async function loseCluster(company: Company): Promise<void> {
   await company.backedUp();
   await site.stop('follower', 'SIGKILL');
 
-  const lost_from = Date.now();
   await customers.ask('pack', { id: 'lost-shipped' });
   await customers.ask('cancel', { id: 'lost-cancelled' });
   await cancelAtEachStep(company, 'lost');
-  const hasBilled = () =>
-    providers.ledger.some(({ subject }) => subject.startsWith('dee ') && Date.parse(subject.slice(4)) > lost_from);
-  await until('a billing run has reached its last subscriber', hasBilled);
+  const period_ms = PERIOD_S * 1_000;
+  const period = new Date(Math.ceil(Date.now() / period_ms) * period_ms).toISOString();
+  // This mail is lost with the cluster, so the repeated run must send it, although its subscriber has left.
+  providers.down.add(`mail ada ${period}`);
+  await company.done('bill', ...['ada', 'cy', 'dee'].map((name) => `${name} ${period}`));
   await customers.ask('unsubscribe', { name: 'ada' });
+  await customers.ask('subscribe', { name: 'eve' });
   await Promise.all(machines.map(({ name }) => site.stop(name, 'SIGKILL')));
+  providers.down.clear();
 
   providers.stage = 'after the restore';
   const flags = (machine: Machine): string =>

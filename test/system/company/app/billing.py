@@ -27,7 +27,7 @@ def announce():
 @handlers.on("billing-runs")
 def run_billing(message):
     step, period = message.step, message.headers["scheduled-for"]
-    customers = step.run("list", lambda _: post(f"{os.environ['WEB_URL']}/subscribers", {}, {}))
+    customers = step.run("list", lambda _: post(f"{os.environ['WEB_URL']}/subscribers", {"at": period}, {}))
     step.spawn("invoice", "invoices", [{"body": {"customer": name, "period": period}} for name in customers])
     report = {"subject": f"accounting {period}"}
     step.run("report", lambda context: call_provider("mail", report, context.idempotency_key))

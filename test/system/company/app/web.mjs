@@ -73,12 +73,17 @@ const routes = {
   },
 
   '/unsubscribe': async ({ name }) => {
-    await pool.query('update subscribers set active = false where name = $1', [name]);
+    await pool.query('update subscribers set left_at = now() where name = $1 and left_at is null', [name]);
     return 'unsubscribed';
   },
 
-  '/subscribers': async () => {
-    const { rows } = await pool.query('select name from subscribers where active order by name');
+  // Those who have left since come last, so a repeated run gets its list in another order.
+  '/subscribers': async ({ at }) => {
+    const { rows } = await pool.query(
+      `select name from subscribers where joined_at <= $1 and (left_at is null or left_at > $1)
+       order by left_at nulls first, name`,
+      [at],
+    );
     return rows.map(({ name }) => name);
   },
 };
