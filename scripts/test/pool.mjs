@@ -40,7 +40,8 @@ const NEEDS_OWN_PROCESS = new RegExp(
     /\b(?:performance|Date)\.now =[^=]|\bReflect\.set\(dns,/,
     /\bprocess\.env\[[^\]]+\] =[^=]/,
     /\bprocess\.(?:chdir|umask|getActiveResourcesInfo)\b/,
-    /\bmock\.(?:timers|method)\b/,
+    // worker.mjs undoes other mocks. The product's modules may remember the time of a mocked clock.
+    /\bmock\.(?:timers\b|method\((?:Date|performance|globalThis|timers)\b)/,
     /\b(?:syncBuiltinESMExports|setGlobal\w+)\(/,
     // The SDK gives each of its warnings once per process.
     /\(\s*(?:process, )?['"]warning['"]|\bconsole\.warn\b/,

@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import { existsSync, readFileSync } from 'node:fs';
 import { createRequire, Module, register } from 'node:module';
+import { mock } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { inspect } from 'node:util';
@@ -11,6 +12,7 @@ const { default: Runner } = await import(new URL('../lib/runner.js', import.meta
 
 const unhandled = new Map();
 const umask = process.umask();
+const undoMocks = trackMocks();
 let runs = 0;
 
 // The programs that a test forks would inherit the pool's options for V8.
@@ -52,10 +54,28 @@ async function run({ file, done_titles = [], until_ms }) {
   await nextTurn();
   await once(process, 'beforeExit');
   process.channel.ref();
+  undoMocks();
   for (const reason of unhandled.values()) {
     process.send({ type: 'error', title: 'unhandled rejection', text: inspect(reason) });
   }
   process.send({ type: 'idle', rss_bytes: process.memoryUsage.rss(), cpu_ms: cpuMs() - cpu_before_ms });
+}
+
+/** Returns a function that undoes every `mock.method`. `mock.reset` alone keeps the first of two mocks of one method. */
+function trackMocks() {
+  const originals = [];
+  const method = mock.method.bind(mock);
+  mock.method = (object, name, ...rest) => {
+    originals.push([object, name, Object.getOwnPropertyDescriptor(object, name)]);
+    return method(object, name, ...rest);
+  };
+  return () => {
+    mock.reset();
+    for (const [object, name, descriptor] of originals.splice(0).reverse()) {
+      if (descriptor === undefined) delete object[name];
+      else Object.defineProperty(object, name, descriptor);
+    }
+  };
 }
 
 /** The CPU time of this process so far. On Linux, it includes the child processes that have ended. */

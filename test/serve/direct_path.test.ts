@@ -1,4 +1,7 @@
-/** The path between a node's gateway and its own store. */
+/**
+ * The path between a node's gateway and its own store. This file needs a process of its own, because it counts the
+ * messages between threads, which the pool's module hooks also send.
+ */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -4,4 +4,8 @@
  */
 import { Lease } from '../../../src/ts/sdk/leases/lease.js';
 
-Lease.prototype.isConfirmed = () => true;
+const { isConfirmed } = Lease.prototype;
+// A mock would retain every lease.
+Object.assign(Lease.prototype, { isConfirmed: () => true });
+// The event loop runs empty after each test file, so the next file in this process gets the original.
+process.once('beforeExit', () => Object.assign(Lease.prototype, { isConfirmed }));

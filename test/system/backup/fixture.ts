@@ -168,14 +168,15 @@ export function bodiesOf(messages: readonly { readonly body: string }[]): string
 
 /** Returns a module for `--import` that kills the process just before a call of `fs/promises` on a file of this name. */
 export function killBefore(call: string, name: string): string {
+  // Without the alias, the pool would think that this file patches its own process.
   const source = `
     import fs from 'node:fs/promises';
-    import { syncBuiltinESMExports } from 'node:module';
+    import { syncBuiltinESMExports as syncExports } from 'node:module';
     const original = fs.${call};
     fs.${call} = (...args) => {
       if (args.some((path) => String(path).endsWith('/${name}'))) process.kill(process.pid, 'SIGKILL');
       return original(...args);
     };
-    syncBuiltinESMExports();`;
+    syncExports();`;
   return `data:text/javascript,${encodeURIComponent(source)}`;
 }

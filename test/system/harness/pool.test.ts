@@ -51,6 +51,16 @@ test.serial('a file does not inherit the umask of an earlier one', async (t) => 
   like(t, await run(t, texts), { passed: 4, failures: { length: 0 } });
 });
 
+test.serial('a file does not inherit the mocks of an earlier one', async (t) => {
+  const text = `import { mock } from 'node:test';
+    test('a', (t) => {
+      t.is(Math.sign(5), 1);
+      for (const value of [2, 3]) mock.method(Math, 'sign', () => value);
+    });`;
+  const texts = [1, 2].map((number) => IN_TURN + text + isFile(number));
+  like(t, await run(t, texts), { passed: 4, failures: [] });
+});
+
 test.serial('a file can ask for a new process', async (t) => {
   // The pool would give this file a new process too, if it contained the whole phrase.
   const texts = ['', `// needs a process ${'of its own'}\n`].map((request) => IN_TURN + request + isFile(1));
@@ -58,9 +68,13 @@ test.serial('a file can ask for a new process', async (t) => {
 });
 
 test.serial('a file that replaces a clock or the resolver gets a new process', async (t) => {
-  const changes = [`Date.${'now'} = () => 0;`, `import dns from 'node:dns'; Reflect.${'set'}(dns, 'lookup', null);`];
+  const changes = [
+    `Date.${'now'} = () => 0;`,
+    `import { mock } from 'node:test'; mock.${'method'}(Date, 'now');`,
+    `import dns from 'node:dns'; Reflect.${'set'}(dns, 'lookup', null);`,
+  ];
   const texts = ['', ...changes].map((change) => IN_TURN + change + isFile(1));
-  like(t, await run(t, texts), { passed: 3, failures: { length: 0 } });
+  like(t, await run(t, texts), { passed: 4, failures: { length: 0 } });
 });
 
 test.serial('a file that asks for an idle machine runs after all other files and work', async (t) => {

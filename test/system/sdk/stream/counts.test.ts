@@ -1,6 +1,7 @@
 /**
  * What one message costs on the short path, with headers, an API key and an async handler. This process is the master
  * and its gateway, and a child is the client. Each phase continues from the last.
+ * The file needs a process of its own, because it counts all promises.
  */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
