@@ -6,10 +6,12 @@
  * Each optional argument selects one part of the fixtures; the default is both. `data` writes the archived data
  * folders, which `contents` needs.
  */
+import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { Deployment, FIXTURES, startAll } from './deployment.js';
 import { generateLocks, generateStore } from './generate_data.js';
+import { versionOf } from './names/releases.js';
 import { LAYOUT, readLocks, readStore, restore } from './released_data.js';
 import { loadProto } from './wire.js';
 
@@ -48,6 +50,11 @@ if (folder === undefined || wanted.some((part) => !(part in PARTS))) {
   console.error(`usage: generate.js RELEASE_FOLDER [${Object.keys(PARTS).join('] [')}]`);
   process.exit(2);
 }
+assert.equal(
+  versionOf(folder),
+  '0.1.0',
+  'this generator replaces the fixtures of release 0.1.0, so it needs that release',
+);
 for (const [part, generate] of Object.entries(PARTS)) {
   if (wanted.length === 0 || wanted.includes(part)) await generate(resolve(folder));
 }
