@@ -13,7 +13,7 @@ from phxqueue._workflows.errors import from_record, has_lost_class, to_record
 
 FIXTURES = {
     release: json.loads((ROOT / f"test/fixtures/release_{release}/python_values.json").read_bytes())
-    for release in ("0_6_0", "0_7_0", "0_8_0")
+    for release in ("0_6_0", "0_7_0", "0_8_0", "1_0_0")
 }
 
 
@@ -30,7 +30,7 @@ def comparable(value):
     return type(value), (str(value), repr(vars(value))) if isinstance(value, Exception) else value
 
 
-@pytest.mark.parametrize(("name", "pickled"), cases("pickles", ["0_8_0"]))
+@pytest.mark.parametrize(("name", "pickled"), cases("pickles", ["0_8_0", "1_0_0"]))
 def test_a_released_pickle_loads(name, pickled):
     assert comparable(pickle.loads(base64.b64decode(pickled))) == comparable(VALUES[name])
 

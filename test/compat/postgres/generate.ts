@@ -4,8 +4,10 @@
  */
 
 import assert from 'node:assert/strict';
-import { writeFile } from 'node:fs/promises';
+import { execFile } from 'node:child_process';
+import { rm, writeFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
+import { promisify } from 'node:util';
 import pg from 'pg';
 import { PostgresServer } from '../../../harness/postgres.js';
 import type * as Sdk from '../../../src/ts/client.js';
@@ -18,6 +20,7 @@ import { withReleasedNode } from '../serve/released_cluster.js';
 import { claimInEachWay } from './claims.js';
 import { createControlled, writeControls } from './controls.js';
 import { PREFIX, postgresFiles, saveRows } from './recorded_rows.js';
+import { writeRefused, writeUnsent } from './version_6.js';
 
 const [folder] = process.argv.slice(2);
 assert.ok(folder, 'usage: generate.js RELEASE_FOLDER');
@@ -30,6 +33,14 @@ async function relayAll(pool: pg.Pool, client: Sdk.Client): Promise<void> {
   const relay = outbox.relay({ pool, client });
   await until('all rows are relayed', async () => (await outbox.status(pool)).every(({ waiting }) => waiting === 0));
   await relay.close();
+}
+
+/** Backs up the empty queues of the claims. Stable keys depend on the cluster, so only its restore repeats them. */
+async function writeBackup(client: Sdk.Client, url: string): Promise<void> {
+  for (const name of ['bookings', 'transfers']) await client.createQueue(`${PREFIX}-${name}`);
+  await rm(files.backup, { force: true });
+  const env = { ...process.env, PHXQUEUE_URL: url };
+  await promisify(execFile)(resolve(release, 'bin', 'phxqueue'), ['backup', 'create', files.backup], { env });
 }
 
 /** Relays a message, and claims it. */
@@ -86,13 +97,16 @@ try {
   await withReleasedNode(release, async (url) => {
     const client = await connect(url);
     try {
+      await writeBackup(client, url);
       await writeClaims(pool, client);
       await writeClaimsWithWork(pool, client);
+      await writeRefused(outbox, pool, client);
       await writeControls(outbox, pool, await createControlled(client, PREFIX), () => relayAll(pool, client));
     } finally {
       await client.close({ timeoutMs: 1 });
     }
   });
+  await writeUnsent(outbox, pool);
   await writeOutbox(pool, `${PREFIX}-orders`);
   await writeFile(files.schema, outbox.installSql);
   await writeFile(files.rows, `${JSON.stringify(await saveRows(pool), null, 1)}\n`);

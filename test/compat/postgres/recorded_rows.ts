@@ -3,10 +3,14 @@ import { join } from 'node:path';
 import type pg from 'pg';
 import { fixtureFolder } from '../names/releases.js';
 
-/** The files with a release's `outbox.installSql`, and with its `RecordedRows`. */
-export function postgresFiles(version: string): Record<'schema' | 'rows', string> {
+/** The files with a release's `outbox.installSql`, with its `RecordedRows`, and with a backup from before those. */
+export function postgresFiles(version: string): Record<'schema' | 'rows' | 'backup', string> {
   const folder = fixtureFolder(version);
-  return { schema: join(folder, 'postgres_schema.sql'), rows: join(folder, 'postgres_rows.json') };
+  return {
+    schema: join(folder, 'postgres_schema.sql'),
+    rows: join(folder, 'postgres_rows.json'),
+    backup: join(folder, 'postgres_cluster.backup'),
+  };
 }
 
 /** The names of all recorded queues begin with this. */

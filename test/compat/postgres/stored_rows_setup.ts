@@ -15,6 +15,7 @@ import { Api } from '../serve/released_cluster.js';
 import { claimInEachWay } from './claims.js';
 import { assertControls, createControlled } from './controls.js';
 import { loadRows, PREFIX, postgresFiles, type RecordedRows } from './recorded_rows.js';
+import { assertBlockedKey } from './version_6.js';
 
 const url = await sharedServer();
 
@@ -64,6 +65,7 @@ export async function assertOutbox(t: ExecutionContext, release: Package, versio
   const [{ pool, prefix, recorded, hasQueue }, client] = [await load(t, release, version), await open(t, release)];
   const orders = await client.createQueue<number>(`${prefix}-orders`, SETTINGS);
   const controlled = hasQueue('controlled') ? await createControlled(client, prefix) : undefined;
+  const blocked = hasQueue('blocked') ? await client.createQueue<string>(`${prefix}-blocked`, SETTINGS) : undefined;
   const status = (await outbox.status(pool)).find(({ queue }) => queue === orders.name);
   like(t, status, { waiting: 5, failed: 2 });
   const [relayed] = recorded.tables['message_ids'] ?? [];
@@ -78,6 +80,7 @@ export async function assertOutbox(t: ExecutionContext, release: Package, versio
   await assertNumbers(t, orders, 8);
   like(t, await orders.send(7, { key: '0', dedupId: '7', dedupMode: 'pending' }), { duplicate: true });
   if (controlled !== undefined) await assertControls(t, outbox, pool, controlled);
+  if (blocked !== undefined) await assertBlockedKey(t, outbox, pool, blocked, () => untilRelayed(pool));
 }
 
 /**

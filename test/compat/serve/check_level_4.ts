@@ -20,12 +20,19 @@ export interface Opened {
   readonly urls: string[];
   readonly contents: Contents;
   readonly idOf: IdOf;
+  /** The highest feature level of the release. */
+  readonly level: number;
   /** Whether the data comes from the backup. */
   readonly is_restored: boolean;
   readonly sdk: typeof Sdk;
   readonly client: Sdk.Client;
   /** A client of the previous release, if the test has built that. It may be the same as `client`. */
   readonly previous_client: Sdk.Client | undefined;
+}
+
+/** At level 9, all queues have stable keys, so a restored cluster reports that the lost one may have finished the work. */
+export function outcomeOfAbort({ is_restored, level }: Opened): string {
+  return is_restored && level >= 9 ? 'dead_lettered' : 'aborted';
 }
 
 /** The key that every release has given to a step of a message without a stable key, in the group `default`. */
@@ -80,24 +87,26 @@ async function assertUniqueIdsHold(t: ExecutionContext, api: Api, queue: string,
 }
 
 /** Fails the message with its own `retry` and the aborted one in flight. A restore has ended that lease already. */
-async function assertNoRetries(t: ExecutionContext, api: Api, queue: string, idOf: IdOf, held = ''): Promise<void> {
+async function assertNoRetries(t: ExecutionContext, queue: string, opened: Opened): Promise<void> {
+  const { api, idOf, contents } = opened;
+  const held = contents.receipts[queue] ?? '';
   const receipts = [held, ...(await api.receive(queue, 'default')).map(({ receipt }) => receipt)];
   await api.call('POST', `queues/${queue}/nack`, { receipts });
   const statusOf = async (body: string): Promise<Record<string, unknown> | undefined> =>
     (await api.call<{ groups: Record<string, unknown>[] }>('GET', `queues/${queue}/messages/${idOf(queue, body)}`))
       .groups[0];
   like(t, await statusOf('fragile'), { state: 'dead', attempts: 1 });
-  await assertEventually(t, async () => (await statusOf('running'))?.['outcome'], 'aborted');
+  await assertEventually(t, async () => (await statusOf('running'))?.['outcome'], outcomeOfAbort(opened));
 }
 
 /** Resumes the workflows, and tries the unique ids, aborts, retries and `concurrency`. */
 export async function assertLevel4(t: ExecutionContext, opened: Opened): Promise<void> {
-  const { api, client, contents, idOf } = opened;
+  const { api, client, idOf } = opened;
   const check = async (place: string): Promise<void> => {
     const control = `${place}-control`;
     await assertWorkflowsResume(t, client, place, idOf);
     await assertUniqueIdsHold(t, api, control, idOf);
-    await assertNoRetries(t, api, control, idOf, contents.receipts[control]);
+    await assertNoRetries(t, control, opened);
     t.is((await api.receive(`${place}-limited`, 'default')).length, 2, 'concurrency holds the third message back');
   };
   await Promise.all(PLACES.map(check));

@@ -26,8 +26,10 @@ async function assertSagasResume(
   const [queue, children] = [client.queue<string>(`${place}-sagas`), client.queue<string>(`${place}-invoked`)];
   // The workflow remembers the id of Ada's first vote.
   for (const id of ['ada', 'eve']) await queue.signal(idOf(queue.name, 'voting'), 'vote', id, { id });
-  for (const name of ['failed', 'continued', 'voting', 'aborted', 'late'])
-    await queue.signal(idOf(queue.name, name), 'go', 'now');
+  for (const name of ['failed', 'continued', 'voting', 'late']) await queue.signal(idOf(queue.name, name), 'go', 'now');
+  // Only the releases up to 0.8.0 have written this workflow.
+  const aborted = idOf(queue.name, 'aborted');
+  if (aborted !== '') await queue.signal(aborted, 'go', 'now');
   await queue.reschedule(idOf(queue.name, 'retrying'), { delayMs: 0 });
   const handlers = sagas(sdk, children, 'checkout');
   const handle = ({ body, step }: Message<string>) => handlers[body]?.(step);
@@ -37,7 +39,7 @@ async function assertSagasResume(
   for (const [name, result] of Object.entries(RESULTS))
     t.deepEqual(await queue.result(idOf(queue.name, name), PATIENT), result, name);
 
-  const aborted = idOf(queue.name, 'aborted');
+  if (aborted === '') return;
   if (!is_previous) {
     await t.throwsAsync(queue.result(aborted, PATIENT), { message: /a worker of release 0\.8\.0 must finish it/ });
     if (previous_client === undefined) return;

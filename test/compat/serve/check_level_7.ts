@@ -3,7 +3,7 @@ import type { ExecutionContext } from 'ava';
 import type { Queue } from '../../../src/ts/client.js';
 import { like } from '../../support/like.js';
 import { assertEventually } from '../../support/waiting.js';
-import type { IdOf, Opened } from './check_level_4.js';
+import { type IdOf, type Opened, outcomeOfAbort } from './check_level_4.js';
 import { consume } from './check_states.js';
 import { receiveOne } from './level_4_states.js';
 import { batchedQueues, ONLY_SKIPPED, ofKind } from './level_7_states.js';
@@ -52,14 +52,14 @@ async function assertHolds(t: ExecutionContext, api: Api, queue: string): Promis
 }
 
 /** Receives a workflow that must clean up, and ends it as a handler that rethrows the abort does. */
-async function assertCleansUp(t: ExecutionContext, api: Api, queue: string): Promise<void> {
+async function assertCleansUp(t: ExecutionContext, api: Api, queue: string, outcome: string): Promise<void> {
   const saga = await receiveOne(api, queue);
   like(t, saga.steps, [{ kind: 'start', abort_requested: true }, { name: 'reserve' }]);
   // biome-ignore lint/suspicious/noThenProperty: the route has a field of this name.
   const failure = { receipt: saga.receipt, on_abort: 'throw', then: 'end', aborted: true };
   await api.call('POST', `queues/${queue}/step-failures`, failure);
   await api.call('POST', `queues/${queue}/nack`, { receipts: [saga.receipt] });
-  await assertStatus(t, api, `queues/${queue}/messages/${saga.id}`, 'outcome', 'aborted');
+  await assertStatus(t, api, `queues/${queue}/messages/${saga.id}`, 'outcome', outcome);
 }
 
 async function assertLetterStaysAborted(t: ExecutionContext, api: Api, queue: string, idOf: IdOf): Promise<void> {
@@ -68,9 +68,9 @@ async function assertLetterStaysAborted(t: ExecutionContext, api: Api, queue: st
   t.deepEqual(await consume(api, queue, 'default'), ['"wanted"']);
 }
 
-async function assertParentFollowsChild(t: ExecutionContext, api: Api, queue: string): Promise<void> {
+async function assertParentFollowsChild(t: ExecutionContext, api: Api, queue: string, outcome: string): Promise<void> {
   await assertNothingReady(t, api, queue);
-  await assertCleansUp(t, api, `${queue}-children`);
+  await assertCleansUp(t, api, `${queue}-children`, outcome);
   t.deepEqual(await consume(api, queue, 'default'), ['"parent"']);
 }
 
@@ -106,9 +106,9 @@ export async function assertLevel7(t: ExecutionContext, opened: Opened): Promise
       await assertHolds(t, api, `${place}-held${suffix}`);
     }
     t.deepEqual(await consume(api, `${place}-corrected`, 'default'), ['"skipped"']);
-    await assertCleansUp(t, api, `${place}-aborted-saga`);
+    await assertCleansUp(t, api, `${place}-aborted-saga`, outcomeOfAbort(opened));
     await assertLetterStaysAborted(t, api, `${place}-aborted-letter`, idOf);
-    await assertParentFollowsChild(t, api, `${place}-replacing`);
+    await assertParentFollowsChild(t, api, `${place}-replacing`, outcomeOfAbort(opened));
     await assertParentWaits(t, api, `${place}-awaiting`, idOf);
     await assertCut(t, api, `${place}-cut`);
     for (const queue of batchedQueues(place)) await assertServes(t, api, queue);

@@ -7,7 +7,8 @@ import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { identityToRecipient } from 'age-encryption';
 import { until } from '../../support/waiting.js';
-import { versionOf } from '../names/releases.js';
+import { pack } from '../archive.js';
+import { levelOfRelease, versionOf } from '../names/releases.js';
 import { create, ids, receiveOne, sendNamed } from './level_4_states.js';
 import { keysOf, STABLE } from './level_8_states.js';
 import { type BackupContents, backupFiles, IDENTITY_FILE, QUEUES } from './recorded_backups.js';
@@ -22,6 +23,8 @@ const [release] = process.argv.slice(2);
 assert.ok(release, 'usage: generate_backups.js RELEASE_FOLDER');
 const program = resolve(release, 'bin', 'phxqueue');
 const files = backupFiles(versionOf(release));
+/** From feature level 9 on, a restarted follower continues the series of the last one. */
+const continues_series = levelOfRelease(versionOf(release)) >= 9;
 const [identity = ''] = /^AGE-SECRET-KEY-\w+/m.exec(await readFile(IDENTITY_FILE, 'utf8')) ?? [];
 const encryption = `--recipient=${await identityToRecipient(identity)}`;
 const keys: BackupContents['keys'] = {};
@@ -40,13 +43,14 @@ async function writeBase(api: Api, queue: string, store: number): Promise<void> 
   await sendNamed(api, queue, 'cancelled');
 }
 
-/** Runs both followers while `write` runs. */
-async function follow(fixture: FixtureCluster, write: () => Promise<unknown>): Promise<void> {
+/** Runs both followers while `write` runs. Each must log how it has `begun`. */
+async function follow(fixture: FixtureCluster, begun: string, write: () => Promise<unknown>): Promise<void> {
   const followers = [[files.plain], [files.encrypted, encryption]].map((args) =>
     fixture.launch('backup', 'follow', ...args),
   );
   try {
     for (const follower of followers) await follower.prints('the series is restorable');
+    for (const { stdout } of followers) assert.ok(stdout.includes(begun), stdout);
     await write();
   } finally {
     // A follower stores a last mark when it stops.
@@ -81,12 +85,17 @@ async function writeBackups(): Promise<string> {
     await stores.found([]);
     for (const [index, queue] of QUEUES.entries()) await writeBase(api, queue, index + 1);
     await api.call('PUT', 'relays/shop', { name: 'shop', state: 'sending' });
-    await follow(fixture, async () => {
+    const sendLast = async (): Promise<void> => {
+      for (const queue of QUEUES) await sendNamed(api, queue, 'last');
+    };
+    await follow(fixture, 'taking a base', async () => {
       for (const queue of QUEUES) await sendNamed(api, queue, 'earlier');
       earlier_at = await untilMarked(fixture);
-      for (const queue of QUEUES) await sendNamed(api, queue, 'last');
+      if (!continues_series) await sendLast();
     });
+    if (continues_series) await follow(fixture, 'continuing a series', sendLast);
     await fixture.run('backup', 'create', files.file, encryption);
+    if (continues_series) await stores.archive(files.followed);
     return earlier_at;
   } finally {
     await stores.close();
@@ -111,4 +120,8 @@ await rm(files.folder, { recursive: true, force: true });
 await mkdir(files.folder, { recursive: true });
 const contents: BackupContents = { earlier_at: await writeBackups(), ids, keys };
 await writeHeldFolders();
+if (continues_series) {
+  await pack(files.folder, ['plain', 'encrypted'], files.destinations);
+  for (const folder of [files.plain, files.encrypted]) await rm(folder, { recursive: true });
+}
 await writeFile(files.contents, `${JSON.stringify(contents, null, 1)}\n`);

@@ -81,6 +81,8 @@ async function readRestored(): Promise<unknown> {
   try {
     await fixture.restore(files.backup);
     await fixture.start();
+    // From release 1.0.0 on, every restore holds.
+    if (levelOfRelease(version) >= 9) await fixture.resume();
     const haveEnded = async (): Promise<boolean> =>
       !/"in_flight":[1-9]/.test(JSON.stringify(await fixture.api.everything()));
     await until('the leases have ended', haveEnded);

@@ -14,6 +14,7 @@ import { writeLevel5 } from './level_5_states.js';
 import { tickets, writeLevel6 } from './level_6_states.js';
 import { HISTORY_BYTES, writeLevel7 } from './level_7_states.js';
 import { keys, writeLevel8 } from './level_8_states.js';
+import { writeLevel9 } from './level_9_states.js';
 import { type Api, type Contents, filesIn, OPENED_AT_MS, WRITTEN_AT_MS } from './released_cluster.js';
 import { PUSH_PORT, pushKeysOf, STORES, TwoStores } from './two_stores.js';
 import { lease, receipts, SETTINGS, send, sends, writeAll, YEAR_MS } from './write_states.js';
@@ -89,10 +90,11 @@ async function writePlace({ fixture }: TwoStores, place: string): Promise<void> 
   const { api } = fixture;
   await writeAll(api, place);
   if (level >= 4) await writeLevel4(api, place);
-  if (level >= 5) await writeLevel5(fixture, sdk, place);
+  if (level >= 5) await writeLevel5(fixture, sdk, place, level);
   if (level >= 6) await writeLevel6(fixture, sdk, place);
   if (level >= 7) await writeLevel7(fixture, sdk, place);
   if (level >= 8) await writeLevel8(fixture, sdk, place);
+  if (level >= 9) await writeLevel9(api, place);
   for (const store of STORES) {
     const prefix = `${place}-${store}`;
     await writeJobs(api, `${prefix}-jobs`, store);
@@ -128,6 +130,8 @@ async function readRestored(program: string): Promise<unknown> {
   try {
     await stores.restore(files.backup);
     await stores.start();
+    // From release 1.0.0 on, every restore holds.
+    if (level >= 9) await stores.fixture.resume();
     const haveEnded = async (): Promise<boolean> =>
       !/"in_flight":[1-9]/.test(JSON.stringify(await stores.everything(known_ids)));
     await until('the leases have ended', haveEnded);

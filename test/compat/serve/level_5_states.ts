@@ -51,21 +51,27 @@ export async function untilStatus(api: Api, queue: string, name: string, pattern
   await until(`"${name}" matches ${pattern}`, async () => pattern.test(JSON.stringify(await api.call('GET', path))));
 }
 
-async function writeSagas(api: Api, sdk: typeof Sdk, client: Sdk.Client, place: string): Promise<void> {
+async function writeSagas(api: Api, sdk: typeof Sdk, client: Sdk.Client, place: string, level: number): Promise<void> {
   const [queue, children] = [client.queue<string>(`${place}-sagas`), client.queue<string>(`${place}-invoked`)];
   await create(api, queue.name, 1);
   await create(api, children.name, 2);
   const handlers = sagas(sdk, children, 'release');
+  // The workers of release 1.0.0 and later cannot catch an abort.
+  const catches_aborts = level <= 8;
+  if (!catches_aborts) delete handlers['aborted'];
   const idOf = (name: string): string => ids[`${queue.name} ${name}`] ?? '';
   for (const name of Object.keys(handlers)) await sendNamed(api, queue.name, name);
   for (const id of ['ada', 'bob']) await queue.signal(idOf('voting'), 'vote', id, { id });
   const worker = queue.work(({ body, step }) => handlers[body]?.(step), {
     onError: () => undefined,
-    ...CATCHES_ABORTS,
+    ...(catches_aborts && CATCHES_ABORTS),
   });
-  await untilStatus(api, queue.name, 'aborted', /"never"/);
-  await queue.abort(idOf('aborted'));
-  for (const name of ['aborted', 'late']) await untilStatus(api, queue.name, name, /"go"/);
+  if (catches_aborts) {
+    await untilStatus(api, queue.name, 'aborted', /"never"/);
+    await queue.abort(idOf('aborted'));
+    await untilStatus(api, queue.name, 'aborted', /"go"/);
+  }
+  await untilStatus(api, queue.name, 'late', /"go"/);
   // The status keeps a late signal, although its sender may get an error.
   await queue.signal(idOf('late'), 'offer', 'too late').catch(() => undefined);
   await until('all workflows wait or have failed', async () => {
@@ -108,11 +114,16 @@ async function writeShares(api: Api, queue: string): Promise<void> {
   await until('the share has moved', () => send(api, queue, request).then(Boolean, () => false), 200);
 }
 
-/** Writes the states of level 5, in queues whose names begin with `place`. `sdk` is that of the release. */
-export async function writeLevel5({ api, cluster }: FixtureCluster, sdk: typeof Sdk, place: string): Promise<void> {
+/** Writes the states of level 5, in queues whose names begin with `place`. `sdk` and `level` are those of the release. */
+export async function writeLevel5(
+  { api, cluster }: FixtureCluster,
+  sdk: typeof Sdk,
+  place: string,
+  level: number,
+): Promise<void> {
   const options = { apiKey: ADMIN_SECRET, timeoutMs: TEST_TIMEOUT_MS, logger: SILENT_LOGGER };
   const client = await sdk.connect(cluster.urls, options);
-  await writeSagas(api, sdk, client, place).finally(() => client.close({ timeoutMs: 1 }));
+  await writeSagas(api, sdk, client, place, level).finally(() => client.close({ timeoutMs: 1 }));
   await writeLasting(api, `${place}-lasting`);
   await writePurged(api, `${place}-purged`);
   await writeShares(api, `${place}-shares`);

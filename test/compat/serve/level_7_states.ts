@@ -134,8 +134,8 @@ async function writeCut(api: Api, queue: string): Promise<void> {
 /** Sends two messages that share a dedup id, but not their kind. */
 async function writeDedupIds(api: Api, queue: Sdk.Queue<string>): Promise<void> {
   await create(api, queue.name, 2);
-  for (const kind of ['mail', 'sms'])
-    ids[`${queue.name} ${kind}`] = (await queue.kind(kind).send(kind, { dedupId: 'order-17' })).id;
+  const options = { dedupId: 'order-17', dedupMode: 'window' } as const;
+  for (const kind of ['mail', 'sms']) ids[`${queue.name} ${kind}`] = (await queue.kind(kind).send(kind, options)).id;
 }
 
 /** Writes the states of level 7, in queues whose names begin with `place`. `sdk` is that of the release. */

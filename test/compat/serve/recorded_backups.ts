@@ -23,10 +23,14 @@ export interface BackupContents {
   readonly earlier_at: string;
 }
 
-/** The paths of the files. `held` has the data folders of a restore with `--hold` and `--paused`. */
+/**
+ * The paths of the files. `held` has the data folders of a restore with `--hold` and `--paused`. From release 1.0.0 on,
+ * `followed` has those of the cluster that was backed up, and the archive `destinations` replaces the folders `plain` and
+ * `encrypted`, because the names of their notes are too long for a checkout on Windows.
+ */
 export function backupFiles(
   version: string,
-): Record<'folder' | 'plain' | 'encrypted' | 'file' | 'held' | 'contents', string> {
+): Record<'folder' | 'plain' | 'encrypted' | 'file' | 'held' | 'followed' | 'destinations' | 'contents', string> {
   const folder = join(fixtureFolder(version), 'backups');
   return {
     folder,
@@ -34,6 +38,8 @@ export function backupFiles(
     encrypted: join(folder, 'encrypted'),
     file: join(folder, 'encrypted.backup'),
     held: join(folder, 'held_folders.json.gz'),
+    followed: join(folder, 'followed_folders.json.gz'),
+    destinations: join(folder, 'destinations.json.gz'),
     contents: join(folder, 'contents.json'),
   };
 }

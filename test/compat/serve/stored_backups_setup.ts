@@ -1,12 +1,15 @@
 /** What stored_backups.test.ts shares with its long cases. */
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import { like } from '../../support/like.js';
+import { unpack } from '../archive.js';
 import { receiveOne } from './level_4_states.js';
 import { keysOf, STABLE } from './level_8_states.js';
 import { type BackupContents, BODIES, backupFiles, IDENTITY_FILE, QUEUES } from './recorded_backups.js';
 import type { Api, Message } from './released_cluster.js';
 import { prepare } from './stored_two_stores_setup.js';
+import type { TwoStores } from './two_stores.js';
 
 /** The flag with which a restore reads the encrypted backups. */
 export const IDENTITY = `--identity=${IDENTITY_FILE}`;
@@ -32,15 +35,26 @@ export async function assertContinues(t: ExecutionContext, api: Api, queue: stri
   like(t, order.steps, [{ begun: ['charge'] }, { name: 'charge', value: '17' }]);
 }
 
+/** One of the backups of a release. */
+type Backup = 'plain' | 'encrypted' | 'file';
+
+/** Returns the path of a backup. One that is in an archive is unpacked beside the data folders. */
+export async function pathOf({ fixture }: TwoStores, version: string, backup: Backup): Promise<string> {
+  const files = backupFiles(version);
+  if (existsSync(files[backup])) return files[backup];
+  await unpack(files.destinations, fixture.cluster.folder);
+  return join(fixture.cluster.folder, backup);
+}
+
 /** Restores both stores with some arguments, and checks that they have the messages up to the one called `newest`. */
 export async function assertRestores(
   t: ExecutionContext,
   version: string,
-  [backup, ...flags]: [string, ...string[]],
+  [backup, ...flags]: [Backup, ...string[]],
   newest: (typeof BODIES)[number],
 ): Promise<void> {
   const stores = await prepare(t);
-  await stores.restore(backup, ...flags);
+  await stores.restore(await pathOf(stores, version, backup), ...flags);
   await stores.start();
   await stores.fixture.resume();
   const { api } = stores.fixture;

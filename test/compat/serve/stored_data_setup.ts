@@ -6,10 +6,11 @@ import { connect } from '../../../src/ts/client.js';
 import { FEATURE_LEVEL_MAX, FEATURE_LEVEL_MIN } from '../../../src/ts/common/queue_api/feature_levels.js';
 import { until } from '../../support/waiting.js';
 import { unpack } from '../archive.js';
+import { levelOfRelease } from '../names/releases.js';
 import { PATIENT } from './check_level_4.js';
 import { assertLevel, assertListings, assertMessages, assertRemembers, upgrade } from './check_states.js';
 import { oneStoreFiles, payment } from './one_store.js';
-import { ADMIN_SECRET, type Contents, type Files, FixtureCluster, OPENED_AT_MS, PLACES } from './released_cluster.js';
+import { ADMIN_SECRET, type Contents, FixtureCluster, OPENED_AT_MS, PLACES } from './released_cluster.js';
 
 /** Nodes of this checkout on the folders or the backup that a release wrote with one store. */
 export class StoredCluster {
@@ -17,13 +18,16 @@ export class StoredCluster {
   readonly #t: ExecutionContext;
   readonly #contents: Contents;
   readonly #is_restored: boolean;
+  /** The feature level at which the nodes begin to serve. A restore makes a new cluster, which has the highest. */
+  readonly #level: number;
 
-  private constructor(t: ExecutionContext, fixture: FixtureCluster, files: Files, is_restored: boolean) {
+  private constructor(t: ExecutionContext, fixture: FixtureCluster, version: string, is_restored: boolean) {
     t.teardown(() => fixture.cluster.close());
     this.fixture = fixture;
     this.#t = t;
-    this.#contents = JSON.parse(readFileSync(files.contents, 'utf8'));
+    this.#contents = JSON.parse(readFileSync(oneStoreFiles(version, fixture.cluster.nodes.length).contents, 'utf8'));
     this.#is_restored = is_restored;
+    this.#level = is_restored ? FEATURE_LEVEL_MAX : Math.max(levelOfRelease(version), FEATURE_LEVEL_MIN);
   }
 
   /** Unpacks the data folders, without starting the nodes. `modules` are preloaded as in `FixtureCluster.create`. */
@@ -37,7 +41,7 @@ export class StoredCluster {
     const stored = new StoredCluster(
       t,
       await FixtureCluster.create(PHXQUEUE, nodes, OPENED_AT_MS, modules),
-      files,
+      version,
       false,
     );
     await unpack(files.folders, stored.fixture.cluster.folder);
@@ -47,7 +51,7 @@ export class StoredCluster {
   /** Restores the backup of a cluster with that many nodes, without starting them. */
   static async restore(t: ExecutionContext, version: string, nodes: number): Promise<StoredCluster> {
     const files = oneStoreFiles(version, nodes);
-    const stored = new StoredCluster(t, await FixtureCluster.create(PHXQUEUE, nodes, OPENED_AT_MS), files, true);
+    const stored = new StoredCluster(t, await FixtureCluster.create(PHXQUEUE, nodes, OPENED_AT_MS), version, true);
     await stored.fixture.restore(files.backup);
     return stored;
   }
@@ -94,8 +98,7 @@ export class StoredCluster {
     const { api, cluster } = this.fixture;
     await this.fixture.start(cluster.nodes.slice(0, nodes));
     if (this.#is_restored) await this.fixture.resume();
-    // A restore makes a new cluster, which starts at the highest level.
-    await assertLevel(this.#t, api, this.#is_restored ? FEATURE_LEVEL_MAX : FEATURE_LEVEL_MIN);
+    await assertLevel(this.#t, api, this.#level);
     await this.assertWhole(this.#is_restored);
   }
 

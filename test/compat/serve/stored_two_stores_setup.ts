@@ -14,7 +14,8 @@ import { assertLevel5 } from './check_level_5.js';
 import { assertLevel6 } from './check_level_6.js';
 import { assertLevel7 } from './check_level_7.js';
 import { assertLevel8 } from './check_level_8.js';
-import { assertLevel, assertListings, assertMessages, assertRemembers, consume } from './check_states.js';
+import { assertLevel9 } from './check_level_9.js';
+import { assertLevel, assertListings, assertMessages, assertRemembers, consume, upgrade } from './check_states.js';
 import {
   ADMIN_SECRET,
   type Api,
@@ -119,8 +120,15 @@ export async function assertEffects(
   const client = await connect(sdk);
   const previous_client = previous_sdk && (previous_sdk === sdk ? client : await connect(previous_sdk));
   const idOf = (queue: string, body: string): string => contents.ids?.[`${queue} ${body}`] ?? '';
-  const opened: Opened = { api, urls: cluster.urls, contents, idOf, is_restored, sdk, client, previous_client };
-  const checks = { 4: assertLevel4, 5: assertLevel5, 6: assertLevel6, 7: assertLevel7, 8: assertLevel8 };
+  const opened: Opened = { api, urls: cluster.urls, contents, idOf, level, is_restored, sdk, client, previous_client };
+  const checks = {
+    4: assertLevel4,
+    5: assertLevel5,
+    6: assertLevel6,
+    7: assertLevel7,
+    8: assertLevel8,
+    9: assertLevel9,
+  };
   for (const [needed, check] of Object.entries(checks)) if (level >= Number(needed)) await check(t, opened);
 }
 
@@ -138,11 +146,20 @@ export function storedRelease(version: string): StoredRelease {
 }
 
 /** Starts two stores on the folders of a release, and checks that they raise themselves and have all its data. */
-export async function openFolders(t: ExecutionContext, { files, contents }: StoredRelease): Promise<TwoStores> {
+export async function openFolders(t: ExecutionContext, { files, contents, level }: StoredRelease): Promise<TwoStores> {
   const stores = await prepare(t);
   await unpack(files.folders, stores.fixture.cluster.folder);
   await stores.start();
-  await assertLevel(t, stores.fixture.api, FEATURE_LEVEL_MIN);
+  await assertLevel(t, stores.fixture.api, Math.max(level, FEATURE_LEVEL_MIN));
   await assertWhole(t, stores, contents, contents.folders);
   return stores;
+}
+
+/** Checks that the folders of a release have all its data before and after `cluster upgrade`, and that it takes effect. */
+export async function assertFoldersWork(t: ExecutionContext, version: string): Promise<void> {
+  const release = storedRelease(version);
+  const stores = await openFolders(t, release);
+  await upgrade(t, stores.fixture);
+  await assertWhole(t, stores, release.contents, release.contents.folders, true);
+  await assertEffects(t, stores, release);
 }

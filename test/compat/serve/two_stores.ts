@@ -61,7 +61,7 @@ export class TwoStores {
   /** Starts a new cluster with API keys, and adds the second store. Both nodes get `other_flags`. */
   async found(other_flags: string[]): Promise<void> {
     const flags = [...this.fixture.keyFlags(ADMIN_SECRET), ...other_flags];
-    await this.#startNode(0, flags);
+    await this.#startNode(0, [`--peers=${PEERS[0]}`, ...flags]);
     await this.fixture.run('cluster', 'stores', 'add', PEERS[1]);
     await this.#startNode(1, flags);
     const { api } = this.fixture;

@@ -21,6 +21,8 @@ import { level7Logs } from './level_7_commands.js';
 import { level7StoreLogs } from './level_7_stores.js';
 import { level8Logs } from './level_8_commands.js';
 import { level8StoreLogs } from './level_8_stores.js';
+import { level9Logs } from './level_9_commands.js';
+import { level9StoreLogs } from './level_9_stores.js';
 import {
   applyValue,
   digestOf,
@@ -117,12 +119,13 @@ if (levelOfRelease(version) >= 5) {
   await save('batch', batchLogs(fixture).map(withDigests));
   if (levelOfRelease(version) >= 6) logs.push(...level6Logs(fixture).map(withDigests));
   logs.push(withDigests({ name: 'level 5', values: level5Values(fixture) }));
-  if (levelOfRelease(version) >= 7) {
-    const workflows = await load<typeof Workflows>('test/store/named/workflows/fixture.js');
-    logs.push(...[...level7Logs(fixture), ...(await level7StoreLogs(workflows))].map(withDigests));
-  }
+  const workflows = (): Promise<typeof Workflows> => load('test/store/named/workflows/fixture.js');
+  if (levelOfRelease(version) >= 7)
+    logs.push(...[...level7Logs(fixture), ...(await level7StoreLogs(await workflows()))].map(withDigests));
   if (levelOfRelease(version) >= 8)
     logs.push(...[...level8Logs(fixture), ...(await level8StoreLogs(load, host))].map(withDigests));
+  if (levelOfRelease(version) >= 9)
+    logs.push(...[...level9Logs(fixture), ...(await level9StoreLogs(await workflows()))].map(withDigests));
 }
 const runs: Run[] = [];
 for (let seed = 1; seed <= Number(seeds); seed += 1) {

@@ -9,7 +9,7 @@ import { CommandKind, decodeCommand } from '../../../src/ts/store/host/state/com
 import type { StoreStateMachine } from '../../../src/ts/store/host/state/state_machine.js';
 import type { LeaseGrant } from '../../../src/ts/store/queue/grant.js';
 import type { MemoryLog } from '../../support/memory_log.js';
-import { fixtureFolder } from '../names/releases.js';
+import { fixtureFolder, since } from '../names/releases.js';
 
 /** The gzipped JSON file with a release's `RecordedLog`s: those with all kinds of command, or with large batches. */
 export function logsFile(version: string, kind: 'command' | 'batch'): string {
@@ -17,7 +17,7 @@ export function logsFile(version: string, kind: 'command' | 'batch'): string {
 }
 
 /** The files of all recorded logs. Release 0.4.0 has none with batches. */
-export const STORED_LOGS = ['0.4.0', '0.5.0', '0.6.0', '0.7.0', '0.8.0']
+export const STORED_LOGS = since('0.4.0')
   .flatMap((version) =>
     (['command', 'batch'] as const).map((kind) => ({ version, kind, path: logsFile(version, kind) })),
   )

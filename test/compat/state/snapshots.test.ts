@@ -2,72 +2,16 @@
  * The commands of a release give the same snapshot bytes as in that release. Replicas of two releases share a
  * Paxos group during an upgrade, and install each other's checkpoints.
  */
-import { readFileSync } from 'node:fs';
-import { gunzipSync } from 'node:zlib';
 import test from 'ava';
+import { commandsIn } from '../../../src/ts/paxos/driver/recovery.js';
+import { decode } from '../../../src/ts/protocol/messages.js';
+import { CommandKind, decodeCommand } from '../../../src/ts/store/host/state/command.js';
 import { StoreStateMachine } from '../../../src/ts/store/host/state/state_machine.js';
-import { IS_SOAK } from '../../support/tiers.js';
-import {
-  applyValue,
-  digestOf,
-  digestOfResults,
-  logsFile,
-  operationsIn,
-  prepareMachine,
-  type RecordedLog,
-  STORED_LOGS,
-} from './recorded_logs.js';
+import { since } from '../names/releases.js';
+import { applyValue, logsFile, operationsIn, prepareMachine, type RecordedLog } from './recorded_logs.js';
+import { firstDifference, readLogs, testReplays } from './snapshots_setup.js';
 
-/** Only the soak finds the exact instance of a difference. */
-const INSTANCES_PER_SNAPSHOT = IS_SOAK ? 1 : 8;
-
-function readLogs(file: string): RecordedLog[] {
-  return JSON.parse(gunzipSync(readFileSync(file)).toString());
-}
-
-/** Replays a log, and describes the first snapshot or result that differs from the release's. */
-function firstDifference(
-  { name, start, values, digests, results }: RecordedLog,
-  restores: boolean,
-  period = INSTANCES_PER_SNAPSHOT,
-): string[] {
-  let machine = new StoreStateMachine(1);
-  const first = prepareMachine(machine, start);
-  for (const [index, hex] of values.entries()) {
-    const instance = first + index;
-    const describe = (what: string): string[] => [
-      `${name}, ${what} of instance ${instance}: ${JSON.stringify(operationsIn(hex))}`,
-    ];
-    const applied = applyValue(machine, instance, hex);
-    if (results !== undefined && digestOfResults(hex, applied) !== results[index]) return describe('results');
-    if (instance % period !== 0 && index + 1 < values.length) continue;
-    if (digestOf(machine) !== digests[index]) return describe('snapshot');
-    if (!restores) continue;
-    const [snapshot, retention] = [Buffer.concat(machine.snapshot(0)), Buffer.concat(machine.retention(0))];
-    machine = new StoreStateMachine(1);
-    machine.restore(0, snapshot, retention);
-    machine.restored(0);
-  }
-  return [];
-}
-
-for (const { version, kind, path } of STORED_LOGS) {
-  const logs = readLogs(path);
-
-  test(`the ${kind} logs of release ${version} give the snapshots that they gave in that release`, (t) => {
-    t.deepEqual(
-      logs.flatMap((log) => firstDifference(log, false)),
-      [],
-    );
-  });
-
-  test(`a replica that restores snapshots amid the ${kind} logs of release ${version} reaches the same states`, (t) => {
-    t.deepEqual(
-      (IS_SOAK ? logs : logs.slice(0, 2)).flatMap((log) => firstDifference(log, true)),
-      [],
-    );
-  });
-}
+testReplays(since('0.4.0', '0.8.0'));
 
 // Some of these states, such as an unfinished replay, last for only one or two instances.
 for (const log of readLogs(logsFile('0.7.0', 'command')).filter(({ name }) => name.startsWith('level 7'))) {
@@ -77,21 +21,21 @@ for (const log of readLogs(logsFile('0.7.0', 'command')).filter(({ name }) => na
 }
 
 const level_8_logs = readLogs(logsFile('0.8.0', 'command')).filter(({ name }) => name.startsWith('level 8'));
+const level_9_logs = readLogs(logsFile('1.0.0', 'command')).filter(({ name }) => name.startsWith('level 9'));
 
-test('a replica that restores a snapshot after each instance continues the logs of the features of level 8', (t) => {
-  t.deepEqual(
-    level_8_logs.flatMap((log) => firstDifference(log, true, 1)),
-    [],
-  );
-});
+for (const [level, logs] of Object.entries({ 8: level_8_logs, 9: level_9_logs })) {
+  test(`a replica that restores a snapshot after each instance continues the logs of the features of level ${level}`, (t) => {
+    t.deepEqual(
+      logs.flatMap((log) => firstDifference(log, true, 1)),
+      [],
+    );
+  });
+}
 
-test('the logs of the features of level 8 reach each section that this level adds to a snapshot', (t) => {
-  // biome-ignore format: the names share lines.
-  let missing = [
-    'first_stable_id', 'outbox_ids', 'source_verdicts', 'may_have_run', 'staying_letters', 'undo_marks', 'renewals',
-    'yielding', 'redrive_counts', 'finished_before', 'last_group_deletion', 'purged_due_times', 'last_restore', 'relays',
-  ];
-  for (const { start, values } of level_8_logs) {
+/** Those of some sections that no snapshot of the logs has. */
+function missingSections(logs: readonly RecordedLog[], tags: readonly string[]): readonly string[] {
+  let missing = tags;
+  for (const { start, values } of logs) {
     const machine = new StoreStateMachine(1);
     const first = prepareMachine(machine, start);
     for (const [index, hex] of values.entries()) {
@@ -100,7 +44,63 @@ test('the logs of the features of level 8 reach each section that this level add
       missing = missing.filter((tag) => !snapshot.includes(tag));
     }
   }
-  t.deepEqual(missing, []);
+  return missing;
+}
+
+test('the logs of the features of level 8 reach each section that this level adds to a snapshot', (t) => {
+  // biome-ignore format: the names share lines.
+  const tags = [
+    'first_stable_id', 'outbox_ids', 'source_verdicts', 'may_have_run', 'staying_letters', 'undo_marks', 'renewals',
+    'yielding', 'redrive_counts', 'finished_before', 'last_group_deletion', 'purged_due_times', 'last_restore', 'relays',
+  ];
+  t.deepEqual(missingSections(level_8_logs, tags), []);
+});
+
+test('the logs of the features of level 9 reach each section that this level adds to a snapshot', (t) => {
+  // biome-ignore format: the names share lines.
+  const tags = [
+    'first_level_9_id', 'once_ids', 'output', 'cut_ready_time', 'last_purges', 'implied_keys', 'deadlines', 'not_kept',
+    'lifted_blocks', 'progress', 'last_mark',
+  ];
+  t.deepEqual(missingSections(level_9_logs, tags), []);
+});
+
+/** The fields that a decoded message sets, at any depth. Each comes with the name of the field that contains it. */
+function fieldsOf(message: object, parent = ''): string[] {
+  return Object.entries(message).flatMap(([name, value]) => {
+    if (!value || value === -1 || value.length === 0) return [];
+    const nested = [value].flat().filter((each) => typeof each === 'object' && !(each instanceof Uint8Array));
+    return [`${parent}.${name}`, ...nested.flatMap((each) => fieldsOf(each, name))];
+  });
+}
+
+/** The fields of a log's partition commands. Only the logs of stores have real records, whose fields then count too. */
+function fieldsInLog({ name, values }: RecordedLog): string[] {
+  const commands = values.flatMap((hex) => commandsIn(Buffer.from(hex, 'hex')));
+  return commands.flatMap(({ bytes }) => {
+    const command = decodeCommand(bytes);
+    if (command.kind !== CommandKind.partition) return [];
+    const decoded = decode('PartitionCommand', command.body);
+    const sent = name.includes(', store ') ? (decoded.send?.messages ?? []) : [];
+    return [...fieldsOf(decoded), ...sent.flatMap(({ record }) => fieldsOf(decode('QueueMessage', record), 'record'))];
+  });
+}
+
+test('the logs of the features of level 9 have each field that this level adds to a command or a record', (t) => {
+  // biome-ignore format: the names share lines.
+  const added = [
+    'output.writes', 'output.merges', 'writes.cut', 'send.conflict_reason', 'messages.content_hash', 'messages.start_by_ms',
+    'messages.start_within_ms', 'messages.has_implied_key', 'settlement.refused', 'settlement.timed_out',
+    'settlement.not_kept', 'purge.purge_id', 'purge_matching.purge_id', 'end_messages.purge_id', 'replay.purge_id',
+    'step.must_succeed', 'step.lacks_counts', 'begin.is_plain', 'children.is_final', 'children_ended.late_abort_reason',
+    'queue.is_sealed', 'settings.max_expiries', 'settings.adopted_defaults', 'settings.has_new_defaults',
+    'record.spawns_by_index', 'origin.spawns_by_index', 'origin.content_hash',
+  ];
+  const recorded = new Set(level_9_logs.flatMap(fieldsInLog));
+  t.deepEqual(
+    added.filter((field) => !recorded.has(field)),
+    [],
+  );
 });
 
 /** The operations that a release's logs lack at a feature level, of those of level 4 and of `added`. */
@@ -122,5 +122,7 @@ test('the recorded logs have the operations of jobs, workflows and moves at the 
   t.deepEqual(missingOperations('0.5.0', 5, added), []);
   t.deepEqual(missingOperations('0.6.0', 6, added), []);
   t.deepEqual(missingOperations('0.7.0', 7, [...added, 'drop_children']), []);
-  t.deepEqual(missingOperations('0.8.0', 8, [...added, 'undo', 'controls', 'end_messages', 'forced_cancel']), []);
+  const since_level_8 = [...added, 'undo', 'controls', 'end_messages', 'forced_cancel'];
+  t.deepEqual(missingOperations('0.8.0', 8, since_level_8), []);
+  t.deepEqual(missingOperations('1.0.0', 9, [...since_level_8, 'output']), []);
 });

@@ -4,16 +4,33 @@ import { FEATURE_LEVEL_MAX } from '../../../../src/ts/common/queue_api/feature_l
 import { PREVIOUS, since } from '../../names/releases.js';
 import { assertLevel } from '../check_states.js';
 import { loadRelease } from '../released_programs.js';
-import { assertEffects, assertWhole, openFolders, prepare, storedRelease } from '../stored_two_stores_setup.js';
+import {
+  assertEffects,
+  assertFoldersWork,
+  assertWhole,
+  openFolders,
+  prepare,
+  storedRelease,
+} from '../stored_two_stores_setup.js';
+
+// CI runs this case for the earlier releases.
+for (const version of since('1.0.0')) {
+  test.serial(`two stores find all data of release ${version}, before and after cluster upgrade`, (t) =>
+    assertFoldersWork(t, version),
+  );
+}
+
+for (const version of since('0.3.0', PREVIOUS)) {
+  test.serial(`workers of ${PREVIOUS} finish the work of release ${version} without cluster upgrade`, async (t) => {
+    const { sdk } = await loadRelease(t, PREVIOUS);
+    const release = storedRelease(version);
+    await assertEffects(t, await openFolders(t, release), release, { sdk, previous_sdk: sdk });
+  });
+}
 
 for (const version of since('0.3.0')) {
   const release = storedRelease(version);
   const { files, contents } = release;
-
-  test.serial(`workers of ${PREVIOUS} finish the work of release ${version} without cluster upgrade`, async (t) => {
-    const { sdk } = await loadRelease(t, PREVIOUS);
-    await assertEffects(t, await openFolders(t, release), release, { sdk, previous_sdk: sdk });
-  });
 
   test.serial(`two stores that are restored from a backup of release ${version} have all its data`, async (t) => {
     const { sdk } = await loadRelease(t, PREVIOUS);
