@@ -35,13 +35,13 @@ for (const [name, call] of Object.entries(CALLS)) {
   });
 }
 
-test.serial('a queue refuses a repeated call that has left before its creation', async (t) => {
+test.serial('a queue takes a new repetition from a client whose clock is behind', async (t) => {
   const { proxy, statuses, queue } = await newerQueue(t);
   const transport = new Transport(proxy.url, { transport: 'stream' });
   t.teardown(() => transport.close());
   const options = { body: { max: 1 }, repeatable: true, earlierMs: performance.now() };
-  await transport.call({ kind: FrameKind.RECEIVE, queue: queue.name }, options).catch(() => undefined);
-  t.is(statuses()[0], 503);
+  await transport.call({ kind: FrameKind.RECEIVE, queue: queue.name }, options);
+  t.deepEqual(statuses(), [200]);
 });
 
 test.serial('a send on a handle states no time', async (t) => {

@@ -2,6 +2,7 @@ import { FrameKind } from '../../common/stream/stream_frames.js';
 import type { FramePart } from '../../common/stream/stream_parts.js';
 import { PAYLOADS } from '../../common/stream/stream_payloads.js';
 import type { QueueEntry } from '../../protocol/messages.js';
+import { checkSameQueue } from '../../protocol/queues/change_stamp.js';
 import type { NewLeases } from '../../store_client/queues/receiving/received_messages.js';
 import { type AttemptTimes, Exchange } from '../api/exchange.js';
 import type { ReceiveInput } from '../api/receiving/receive.js';
@@ -81,6 +82,13 @@ export class StreamExchange extends Exchange {
     this.checkLength(payload.length, bytes_max);
     this.countBody(payload.length);
     return payload;
+  }
+
+  /** Only the age of a repetition counts, because a client of the previous release cannot correct its clock here. */
+  override checkQueue(queue: QueueEntry): void {
+    const { age_ms } = this.part;
+    if (age_ms === undefined) super.checkQueue(queue);
+    else checkSameQueue(queue, age_ms, this.now_ms);
   }
 
   protected override get times(): AttemptTimes {
