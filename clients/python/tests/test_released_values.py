@@ -30,6 +30,13 @@ def comparable(value):
     return type(value), (str(value), repr(vars(value))) if isinstance(value, Exception) else value
 
 
+def without_omitted(record):
+    """Releases before 1.0.0 did not list the attributes that a record lacks."""
+    fields = json.loads(record.get("fields", "{}"))
+    fields.pop("phxqueue:omitted", None)
+    return {**record, "fields": fields}
+
+
 @pytest.mark.parametrize(("name", "pickled"), cases("pickles", ["0_8_0", "1_0_0"]))
 def test_a_released_pickle_loads(name, pickled):
     assert comparable(pickle.loads(base64.b64decode(pickled))) == comparable(VALUES[name])
@@ -37,8 +44,13 @@ def test_a_released_pickle_loads(name, pickled):
 
 @pytest.mark.parametrize(("name", "record"), cases("records"))
 def test_an_error_has_its_released_record_and_gets_its_class_back(name, record):
-    assert to_record(ERRORS[name]) == record
+    assert without_omitted(to_record(ERRORS[name])) == without_omitted(record)
     assert not has_lost_class(from_record("charge", record))
+
+
+@pytest.mark.parametrize(("name", "record"), cases("records", ["1_0_0"]))
+def test_a_record_lists_what_it_lacks_as_released(name, record):
+    assert to_record(ERRORS[name]) == record
 
 
 def test_a_recorded_error_has_its_released_name_in_a_traceback():
