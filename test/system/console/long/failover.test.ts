@@ -1,4 +1,7 @@
-/** Acts in Chromium on many messages, while a cluster of three nodes loses the master of their partition. */
+/**
+ * Acts in Chromium on many messages, while a cluster of three nodes loses the master of their partition. This file
+ * needs an idle machine, because a stall can move the master to the node that serves the page.
+ */
 import { PART_HEADER } from '../../../../src/ts/common/queue_api/action_parts.js';
 import { KIND_HEADER } from '../../../../src/ts/common/queue_api/message_fields.js';
 import { masterOf } from '../../gateway/sqs/cluster.js';

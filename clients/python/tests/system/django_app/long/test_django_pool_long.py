@@ -39,11 +39,17 @@ def handle(message):
     assert stop(pool) == 0
 
 
-@pytest.mark.parametrize("handler", ["builtins:repr", "django.utils.encoding:force_str"])
-def test_a_function_that_needs_no_settings_is_not_stopped_by_some_that_do_not_load(start, queue, handler):
-    pool = start("-m", "phxqueue", "work", handler, "--queue", queue.name, DJANGO_SETTINGS_MODULE="absent")
+def test_a_function_without_django_is_not_stopped_by_settings_that_do_not_load(start, queue):
+    pool = start("-m", "phxqueue", "work", "builtins:repr", "--queue", queue.name, DJANGO_SETTINGS_MODULE="absent")
     assert queue.name in queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS)
     assert stop(pool) == 0
+
+
+def test_a_function_whose_module_imports_django_is_stopped_by_settings_that_do_not_load(start, queue):
+    handler = "django.utils.encoding:force_str"
+    pool = start("-m", "phxqueue", "work", handler, "--queue", queue.name, DJANGO_SETTINGS_MODULE="absent")
+    assert pool.wait() == 1
+    assert "correct its settings, or unset DJANGO_SETTINGS_MODULE" in pool.output.read_text()
 
 
 def test_a_module_with_models_says_which_variable_is_missing(start):
