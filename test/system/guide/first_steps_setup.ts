@@ -4,7 +4,7 @@ import type { ExecutionContext } from 'ava';
 import { startServer } from '../../../src/ts/testing.js';
 import { Run } from '../../support/processes.js';
 import { until } from '../../support/waiting.js';
-import { snippetsOf } from './snippets.js';
+import { snippetsOf, textOf } from './snippets.js';
 
 /** Starts a server, and returns functions that start programs against it. */
 export async function setUp(t: ExecutionContext) {
@@ -64,5 +64,7 @@ export async function assertGettingStarted(t: ExecutionContext, page: string): P
   await shell(drop).succeeded();
   await worker.prints('b: 900 cents, attempt 1\n');
   worker.child.kill('SIGINT');
-  t.is((await worker.ended()).child.signalCode, 'SIGINT');
+  const { exitCode, signalCode } = (await worker.ended()).child;
+  // A program with a listener of its own ends normally, once it has closed its client.
+  t.is(signalCode ?? exitCode, textOf(page).includes("process.once('SIGINT'") ? 0 : 'SIGINT');
 }
