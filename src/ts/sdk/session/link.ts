@@ -10,7 +10,7 @@ import { BATCH_MESSAGES_MAX } from '../base/limits.js';
 import type { ReceivedJson } from '../formats/wire.js';
 import { Lease, type Settlers } from '../leases/lease.js';
 import { LeaseWatch } from '../leases/lease_watch.js';
-import { LostDeliveries } from '../leases/lost_deliveries.js';
+import { LostDeliveries, type LostReceive } from '../leases/lost_deliveries.js';
 import { OutputWriter } from '../leases/output_writer.js';
 import { Settler } from '../leases/settler.js';
 import { QueueSender } from '../sending/sender.js';
@@ -113,6 +113,9 @@ export class QueueLink {
       for (const request_id of channel_ids.splice(0))
         searches.push(this.#lost.release({ request_id, messages_max: BATCH_MESSAGES_MAX, repeat }));
     };
+    /** The credit does not limit a subscription's search, because it may have fallen since the server got it. */
+    const messages_max = subscriber === undefined ? 1 : Number.POSITIVE_INFINITY;
+    const lostReceive = (): LostReceive => ({ request_id: body.request_id, messages_max, repeat });
     const onDelivery = (reply: unknown, channel = 0): number => {
       const leases = isReceiveReply(reply) ? toLeases(reply) : [];
       if (leases.length === 0) return 0;
@@ -155,13 +158,14 @@ export class QueueLink {
       last = toLeases(reply);
       // Only an empty last reply from the server shows that no channel has leases.
       if (last.length > 0 || reply === NO_REPLY) releaseChannels();
+      // A resumed subscription can be cancelled before its node has reached the new master, which has the lost leases.
+      if (last.length === 0 && missing > 0 && signal.aborted) searches.push(this.#lost.release(lostReceive()));
       return last;
     } catch (error) {
       releaseChannels();
       if (missing > 0 || asPhxQueueError(error).outcomeUnknown) {
-        const lost = { request_id: body.request_id, messages_max: subscriber?.credit() ?? 1, repeat };
-        if (signal.aborted) await this.#lost.release(lost);
-        else this.#lost.releaseLater(lost);
+        if (signal.aborted) await this.#lost.release(lostReceive());
+        else this.#lost.releaseLater(lostReceive());
       }
       if (!signal.aborted) throw error;
       throw abortError(signal);
