@@ -103,8 +103,11 @@ export function toAscii(text: string): string {
 export function postgresErrorOf(error: unknown): { readonly state: unknown; readonly message: string } | undefined {
   if (!(error instanceof Error)) return undefined;
   const { message } = error;
-  // Prisma before version 8 quotes the state in its message.
-  if (codeOf(error) === 'P2010') return { state: /Code: `(\w+)`/.exec(message)?.[1], message };
+  if (codeOf(error) === 'P2010') {
+    // Prisma before version 8 quotes both at the end of its message, which may begin with pages of source code.
+    const [quoted = message, state] = /Code: `(\w+)`.*/s.exec(message) ?? [];
+    return { state, message: quoted };
+  }
   const state = Reflect.get(error, 'sqlState') ?? codeOf(error);
   if (typeof state === 'string' && SQLSTATE.test(state)) return { state, message };
   // Drizzle and Sequelize wrap the driver's error.
