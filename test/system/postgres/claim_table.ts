@@ -28,6 +28,8 @@ export interface OwnSetup extends Setup {
   readonly breaker: CommitBreaker;
   /** The option `transaction` for the level serializable. */
   readonly serializable: unknown;
+  /** The method of a transaction that must make its savepoints, if SQL cannot. */
+  readonly savepoint_method?: string | undefined;
   /** The arguments of a Node.js process that passes its further arguments to `dieInClaim`. */
   readonly doomed_args: readonly string[];
 }
@@ -212,8 +214,10 @@ CLAIM_CASES.set('a claim refuses an ack inside its work', async (setup) => {
 CLAIM_CASES.set('a claim commits work that has rolled a failed query back to a savepoint', async (setup) => {
   const outcome = await handle(setup, (message) =>
     claimIn(setup.db, message, async (tx) => {
-      await run(tx, 'savepoint own');
-      await failQuery(tx).catch(() => run(tx, 'rollback to own'));
+      if (setup.savepoint_method === undefined) {
+        await run(tx, 'savepoint own');
+        await failQuery(tx).catch(() => run(tx, 'rollback to own'));
+      } else await assert.rejects(Reflect.apply(Reflect.get(tx, setup.savepoint_method), tx, [failQuery]));
       await book(tx, message);
     }),
   );

@@ -25,6 +25,9 @@ const SERIALIZABLE: Record<string, unknown> = {
   typeorm: 'SERIALIZABLE',
 };
 
+/** Postgres.js fails a transaction for any query that has failed outside a savepoint of its own. */
+const SAVEPOINT_METHODS: Record<string, string> = { postgres_js: 'savepoint', drizzle_postgres_js: 'transaction' };
+
 /** Uses the adapter that the manual shows. */
 function openSequelize(address: string): Database {
   const { Sequelize } = createRequire(import.meta.url)(file);
@@ -42,7 +45,8 @@ const [client, pool] = [await connect(url), new pg.Pool({ connectionString: data
 if (doomed.length > 0) await dieInClaim(client, db, doomed);
 
 const serializable = SERIALIZABLE[name] ?? { isolationLevel: 'serializable' };
-const setup = { client, pool, breaker, serializable, doomed_args: process.argv.slice(1), db };
+const savepoint_method = SAVEPOINT_METHODS[name];
+const setup = { client, pool, breaker, serializable, savepoint_method, doomed_args: process.argv.slice(1), db };
 await inbox.install(pool);
 await pool.query(`${BOOKINGS}; ${OWN_TABLES}`);
 for (const [title, run] of CLAIM_CASES) {
