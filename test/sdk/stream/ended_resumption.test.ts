@@ -33,13 +33,14 @@ async function loseDeliveries(t: ExecutionContext, end: (signal: AbortSignal) =>
     t.is((await link.receive({ ...defaults, max: CREDIT / 2, request_id }, ending.signal)).length, CREDIT / 2);
 
   const call = transport.call.bind(transport);
-  transport.call = (name, options) => {
+  const resume = (...[name, options]: Parameters<Transport['call']>) => {
     if (options.receiving === undefined) return call(name, options);
     options.receiving.subscribed_ms = 1;
     options.onRepeat?.(0);
     ending.abort();
     return end(ending.signal);
   };
+  Object.assign(transport, { call: resume });
   const subscriber = { credit: () => (ending.signal.aborted ? 0 : CREDIT), onLeases: () => t.fail() };
   await link.receive({ ...defaults, max: CREDIT, request_id: first_id }, ending.signal, subscriber).catch(() => []);
   return queue;
