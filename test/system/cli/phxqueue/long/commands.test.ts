@@ -44,15 +44,12 @@ test.serial('waiting sends are counted, listed and dropped', async (t) => {
 });
 
 test.serial('dead letters are shown, redriven and dropped by id', async (t) => {
-  const queue = await queueWith(['a', 'b']);
+  // Both messages have one key, which the first dead letter would otherwise block.
+  const queue = await queueWith(['a', 'b'], { strict_order: false });
   for (let count = 0; count < 2; count += 1) await failNextMessage(api.url, queue, 'default');
   const [a, b] = (await cli(`dead-letters list ${queue} --json`)).json[0].messages;
-  const { stdout } = await cli(`dead-letters show ${queue} ${a.id}`);
-  t.regex(
-    stdout,
-    /default: dead, .*card declined\n +outcome +dead lettered\n +blocks +the later messages of its key\n/,
-  );
-  t.regex(stdout, /\n +to retry .*\n +to skip .*\n +attempt 1 .*card declined\n\na\n$/);
+  const shown = /default: dead, .*card declined\n +outcome +dead lettered\n +attempt 1 .*card declined\n\na\n$/;
+  t.regex((await cli(`dead-letters show ${queue} ${a.id}`)).stdout, shown);
   t.deepEqual((await cli(`dead-letters redrive ${queue} ${a.id} --json`)).json, [{ count: 1 }]);
   t.is((await start(`dead-letters drop ${queue} ${a.id} --yes`).ended()).status, 1);
   t.is((await cli(`dead-letters drop ${queue} ${b.id} --yes`)).stdout, 'Dropped 1 dead letter.\n');
