@@ -104,7 +104,7 @@ export function postgresErrorOf(error: unknown): { readonly state: unknown; read
   if (!(error instanceof Error)) return undefined;
   const { message } = error;
   if (codeOf(error) === 'P2010') {
-    // Prisma before version 8 quotes both at the end of its message, which may begin with pages of source code.
+    // Prisma before version 8 ends its message with PostgreSQL's state and text. Pages of source code may precede them.
     const [quoted = message, state] = /Code: `(\w+)`.*/s.exec(message) ?? [];
     return { state, message: quoted };
   }

@@ -92,7 +92,7 @@ export class Company {
     await Promise.all(APPLICATIONS.map((name) => this.world.site.deploy(name, this.release, this.orders_file)));
   }
 
-  /** Starts the backup follower anew, and resolves once its series can be restored. */
+  /** Starts the backup follower again, and resolves once its series can be restored. */
   async follow(): Promise<void> {
     const { site, bucket } = this.world;
     await site.stop('follower');

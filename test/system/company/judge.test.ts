@@ -78,7 +78,7 @@ const WRONG: [title: string, remove: string[], add: string[], finding: RegExp][]
   ['a missing bill', ['bill ada_2030-05'], [], /billed 0 times/],
   ['a bill without its mail', ['mail ada_2030-05'], [], /0 mails for 1 bills/],
   ['a repeated run', [], ['mail accounting_2030-05'], /2 reports/],
-  ['an effect that nobody asked for', [], ['charge stranger 1'], /unrequested charge/],
+  ['an effect that no customer asked for', [], ['charge stranger 1'], /unrequested charge/],
 ];
 
 for (const [title, remove, add, finding] of WRONG) {

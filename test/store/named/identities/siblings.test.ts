@@ -183,9 +183,9 @@ for (const [kind, send] of Object.entries(SENDERS)) {
     await limit(1);
     await send(keys, await keys.take('starts'), []);
     await keys.clock.advance(2_000);
-    const obstacle = await keys.take('runs');
+    const filler = await keys.take('runs');
     await keys.raise();
-    await keys.ack(obstacle);
+    await keys.ack(filler);
     await limit(0);
     await keys.clock.advance(10_000);
     const run = await keys.take('runs');

@@ -61,7 +61,7 @@ class EarlierSteps:
         self._expected = _to_stack([*alone, *expected])
         self._concurrent = _to_stack([entry["name"] for entry in checked if entry.get("concurrent")])
         self._waits = _to_stack(journal.waits)
-        # The first part of a recorded error that the handler has read although the journal lacks it, after its step.
+        # The step and the field of the handler's first read of a value that a recorded error lacks.
         self._omitted_read: tuple[str, str] | None = None
         self._unfinished = {name for name, _ in unfinished}
         self._undoable = journal.begun if journal.has_pending_undos else []

@@ -48,7 +48,7 @@ export function identityOfSent(
   const work_id = derivedId(partition, from, message, sequence);
   if (work_id === '') return DIRECT_SEND;
   const identity = { has_stable_key: true, work_id };
-  // A message that has waited since before the raise has no mark, so the lack of one must mean the index.
+  // A send that was queued before the raise lacks `spawns_by_content`, so a forwarded message without it uses the index.
   const spawns_by_index = isForwarded(from) && !message.spawns_by_content && hasFeature(level, 'identities_by_content');
   return spawns_by_index ? { spawns_by_index, ...identity } : identity;
 }
